@@ -106,5 +106,8 @@ export const ALLOWANCE_FORMAT = 5
 /** Lets replicated and persisted buckets describe their plans, and carry the usage of rates that a plan lacks. */
 export const KEPT_USAGE_FORMAT = 5
 
+/** Stores when each grant and each wait began. */
+export const START_TIME_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

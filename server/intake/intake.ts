@@ -7,6 +7,7 @@ import { OP, type Op } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { QuotaService } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
+import { LeaseSearches } from './lease-searches.js'
 import { ConcurrencyLimiter } from './limiter/concurrency-limiter.js'
 import { INTAKE_LIMITS } from './limits.js'
 import { RequestLog } from './request-log.js'
@@ -38,6 +39,7 @@ export class Intake {
   )
   readonly requestLog: RequestLog
   readonly shards: TenantShards
+  readonly leaseSearches: LeaseSearches
   readonly #random: Random
   readonly #quotas: QuotaService | null
   #draining = false
@@ -57,6 +59,7 @@ export class Intake {
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
     this.requestLog = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
+    this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits)
   }
 
   /** Throws if this intake was created without a quota service. */

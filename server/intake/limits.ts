@@ -18,6 +18,16 @@ export const INTAKE_LIMITS = {
   pagesPerSessionMax: 16,
   historyReadsMax: 64,
 
+  // Lease searches (lease-searches.ts).
+  /** Rows that a search reads in one event-loop iteration, which is less than a millisecond of work. */
+  searchSliceRows: 4_096,
+  /** Share of the time that long searches may use together, after a burst of `searchBurstMs` of work. */
+  searchTimeShare: 0.05,
+  searchBurstMs: 250,
+  /** Equal searches count as one. */
+  searchesQueuedMax: 128,
+  searchQueuedMsMax: 5_000,
+
   /** Number of pools whose deck is cached for shard lookups. */
   cachedDecksMax: 64,
 

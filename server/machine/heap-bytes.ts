@@ -7,12 +7,12 @@ import type { QuotaSpec, Role } from '@leasehold/protocol'
 
 /** Per row, excluding its strings. */
 export const ROW_BYTES = {
-  lease: 360,
+  lease: 368,
   /** Added to a lease row whose `slots` is above 1. */
   share: 160,
   /** The index of the holders of one name. */
   holders: 896,
-  waiter: 480,
+  waiter: 488,
   tombstone: 128,
   record: 256,
   scope: 768,

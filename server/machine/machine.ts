@@ -61,6 +61,7 @@ import { workerCheckIn, workerCordon, workerJoin, workerLeave } from './commands
 import type { AllotmentView, ApplyResult, Entry, StoredTable } from './entry.js'
 import type { StoredKeySet } from './issuer-key-sets.js'
 import { drainBacklog } from './leases/backlog-steps.js'
+import { type LeaseSearch, type SearchResult, searchLeases } from './leases/search.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
@@ -265,6 +266,21 @@ export class Machine {
   /** Lists leases by name. `next` is the cursor for the following page, or null on the last one. */
   list(query: PageQuery): { leases: readonly LeaseView[]; next: string | null } {
     return listLeases(this.#state, query)
+  }
+
+  /** Searches leases, and pauses after each slice of rows. Entries may be applied during a pause. */
+  searchLeases(query: LeaseSearch, sliceRows: number): Generator<void, SearchResult> {
+    return searchLeases(this.#state, query, sliceRows)
+  }
+
+  /** Unix time in seconds at which the holder with this token was granted or offered its lease, or 0 if unknown. */
+  heldSinceS(token: number): number {
+    return this.#state.leases.byToken(token)?.sinceS ?? 0
+  }
+
+  /** Unix time in seconds at which the lease's longest wait began, or 0 if it has no waiters or that is unknown. */
+  waitingSinceS(name: string): number {
+    return this.#state.waiters.longestWaiting(name)?.sinceS ?? 0
   }
 
   quota(name: string): QuotaView | null {

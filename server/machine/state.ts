@@ -1,5 +1,5 @@
 /** Holds all of the machine's tables, and the output of the entry being applied. It contains no rules. */
-import type { Reply, WaiterId } from '@leasehold/protocol'
+import { type Reply, START_TIME_FORMAT, type WaiterId } from '@leasehold/protocol'
 import { Access } from './access.js'
 import { Anchors } from './allowances/anchors.js'
 import { RecentRequests } from './allowances/recent-requests.js'
@@ -57,7 +57,7 @@ export class State {
     this.limits = limits
     this.meta = new MetaTable(formatMax)
     this.events = new EventRecorder(this.meta)
-    this.leases = new Leases(limits)
+    this.leases = new Leases(limits, () => this.startTimeS)
     this.time = new Time(this.meta, limits)
     this.tombstones = new Tombstones(limits)
     this.scopes = new Scopes(limits, this.meta)
@@ -76,6 +76,14 @@ export class State {
     const meta = this.meta.row
     if (meta.token >= this.limits.tokenMax) throw new RangeError('the fencing tokens are used up')
     return ++meta.token
+  }
+
+  /**
+   * The start time of a grant or a wait that begins in this entry, for display: Unix time by the leader's clock, or 0
+   * if the format cannot store it. In whole seconds, V8 stores it in the row without allocating a number.
+   */
+  get startTimeS(): number {
+    return this.meta.row.format < START_TIME_FORMAT ? 0 : Math.floor(this.wallMs / 1_000)
   }
 
   settle(waiter: number, reply: Reply): void {

@@ -33,7 +33,7 @@ export function holderViews(state: State, name: string, max: number): { holders:
 }
 
 /** Returns null if the holder is gone, even if its row has not been swept yet. */
-function holderView(state: State, lease: Lease): HolderView | null {
+export function holderView(state: State, lease: Lease): HolderView | null {
   let { endMs } = lease
   let what: HolderView['state'] = lease.state === LEASE_STATE.held ? 'held' : 'offered'
   if (isOver(state, lease)) {
@@ -94,15 +94,18 @@ export interface WaiterView {
   /** Time until the wait ends without a grant. */
   readonly remainingMs: number
   readonly connected: boolean
+  /** Unix time in seconds at which the wait began, or 0 if that is unknown. */
+  readonly sinceS: number
   readonly meta: string | null
 }
 
 /** Returns the first `limit` of the name's waiters, in the order of service, and how many it has. */
 export function waiterViews(state: State, name: string, limit: number): { waiters: WaiterView[]; count: number } {
   const waiters = state.waiters.front(name, limit).map((waiter) => {
-    const { holder, priority, ttlMs, endMs, lostMs, meta } = waiter
+    const { holder, priority, ttlMs, endMs, lostMs, meta, sinceS } = waiter
     const left = Math.min(remainingMs(endMs, state.time.nowMs), LIMITS.waitMsMax)
-    return { holder, priority, slots: slotsWanted(waiter), ttlMs, remainingMs: left, connected: lostMs < 0, meta }
+    const slots = slotsWanted(waiter)
+    return { holder, priority, slots, ttlMs, remainingMs: left, connected: lostMs < 0, meta, sinceS }
   })
   return { waiters, count: state.waiters.countOf(name) }
 }

@@ -22,6 +22,9 @@ export class EmptyState implements AppliedState {
   holders: AppliedState['holders'] = () => []
   memberOfWaiter: AppliedState['memberOfWaiter'] = () => null
   waiters: AppliedState['waiters'] = () => ({ waiters: [], count: 0 })
+  searchLeases: AppliedState['searchLeases'] = (query, sliceRows) => new Machine().searchLeases(query, sliceRows)
+  heldSinceS: AppliedState['heldSinceS'] = () => 0
+  waitingSinceS: AppliedState['waitingSinceS'] = () => 0
   waiterCount = 0
   recordCount = 0
   stateBytes = 0

@@ -16,18 +16,20 @@ export interface Listing<Row> {
   readonly path: string
   /** The response field that holds the rows. */
   readonly field: string
+  /** More query parameters. */
+  readonly filters?: Readonly<Record<string, string>>
   readonly head: readonly string[]
   readonly cells: (row: Row) => readonly string[]
 }
 
 export async function list<Row>(
-  { path, field, head, cells }: Listing<Row>,
+  { path, field, filters, head, cells }: Listing<Row>,
   settings: Settings<typeof listFlags>,
   io: Io,
 ): Promise<void> {
   const http = connect(settings, io)
   const columns = new Columns(head, io.color)
-  const query = new URLSearchParams({ limit: String(settings.all ? LIMITS.pageMax : settings.limit) })
+  const query = new URLSearchParams({ ...filters, limit: String(settings.all ? LIMITS.pageMax : settings.limit) })
   if (settings.prefix !== undefined) query.set('prefix', settings.prefix)
   if (settings.after !== undefined) query.set('after', settings.after)
   for (;;) {

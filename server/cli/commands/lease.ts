@@ -3,12 +3,12 @@
 import { parseDuration } from '@leasehold/protocol'
 import type { AnyOf, Body } from '../api/bodies.js'
 import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
-import { type Listing, list, listFlags } from '../api/pagination.js'
 import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
 import { type Command, command, type Io } from '../framework/command.js'
 import { parseWait } from '../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, table } from '../io/output.js'
 import { acquireLease } from './lease-acquire.js'
+import { formatSince, listLeases, listWaiters } from './lease-lists.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -164,47 +164,38 @@ const get = command({
   },
 })
 
-const listLeases = command({
-  name: 'lease list',
-  summary: 'list held leases, sorted by name',
-  operands: [],
-  flags: listFlags,
-  notes: ['A shared lease shows its oldest holder and the number of others, as in web-1+2.'],
-  run: ({ settings, io }) => list(LEASES, settings, io),
-})
-
-const LEASES: Listing<Body<'Lease'>> = {
-  path: '/v1/leases',
-  field: 'leases',
-  head: ['NAME', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'WAITERS'],
-  cells: ({ name, holder, token, remainingMs, state = 'held', waiters = 0, holderCount = 1 }) => [
-    name,
-    holderCount > 1 ? `${holder}+${holderCount - 1}` : holder,
-    String(token),
-    formatDuration(remainingMs),
-    state,
-    String(waiters),
-  ],
-}
-
-export const leaseCommands: readonly Command[] = [acquire, renew, release, transfer, revoke, get, listLeases]
+export const leaseCommands: readonly Command[] = [
+  acquire,
+  renew,
+  release,
+  transfer,
+  revoke,
+  get,
+  listWaiters,
+  listLeases,
+]
 
 function printGrant(response: ApiResponse<AnyOf<'Granted' | 'Lease'>>, json: boolean, io: Io): void {
   io.out(json ? jsonLine(response) : formatPairs(describeLease(response.body), io.color))
 }
 
+const since = (label: string, time: string | undefined): [string, string][] =>
+  time === undefined ? [] : [[label, `${time} (${formatSince(time)} ago)`]]
+
 /** A shared lease: its totals, then one row for each holder in the response. */
-function describeHolders({ name, holders = [], holderCount, waiters }: Body<'Lease'>, color: boolean): string {
+function describeHolders(lease: Body<'Lease'>, color: boolean): string {
+  const { name, holders = [], holderCount, waiters } = lease
   const shown = holders.length === holderCount ? '' : ` (${holders.length} shown)`
   const totals: [string, string][] = [
     ['name', name],
     ['holders', `${holderCount}${shown}`],
     ['waiters', String(waiters)],
+    ...since('waiting since', lease.waitingSince),
   ]
-  const rows = holders.map(({ slot, slots, holder, token, remainingMs, state, meta }) =>
-    [slot, slots, holder, token, formatDuration(remainingMs), state, meta ?? ''].map(String),
+  const rows = holders.map(({ slot, slots, holder, token, remainingMs, heldSince, state, meta }) =>
+    [slot, slots, holder, token, formatDuration(remainingMs), formatSince(heldSince), state, meta ?? ''].map(String),
   )
-  const head = ['SLOT', 'SLOTS', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'META']
+  const head = ['SLOT', 'SLOTS', 'HOLDER', 'TOKEN', 'LEFT', 'HELD', 'STATE', 'META']
   return `${formatPairs(totals, color)}\n${table(head, rows, color)}`
 }
 
@@ -218,7 +209,9 @@ function describeLease(lease: AnyOf<'Granted' | 'Lease'>): [string, string][] {
   ]
   if ((lease.slots ?? 1) > 1) entries.push(['slot', String(lease.slot)], ['slots', String(lease.slots)])
   if (lease.state !== undefined) entries.push(['state', lease.state])
+  entries.push(...since('held since', lease.heldSince))
   if (lease.waiters !== undefined) entries.push(['waiters', String(lease.waiters)])
+  entries.push(...since('waiting since', lease.waitingSince))
   if (lease.meta) entries.push(['meta', lease.meta])
   return entries
 }

@@ -1,8 +1,9 @@
 /** Lease routes: acquire, cancel, renew, release, transfer, revoke, get and list. */
 
-import { checkName, LIMITS, leaseInfoOf, OP, OPERATIONS, ProtocolError } from '@leasehold/protocol'
-import { listLeases, notHeldDetail, readLease } from '../../intake/index.js'
+import { checkName, LIMITS, OP, OPERATIONS, ProtocolError } from '@leasehold/protocol'
+import { notHeldDetail, readLease } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
+import { leaseBody, waitersBody } from '../dispatch/lease-bodies.js'
 import { execute, parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
@@ -29,7 +30,7 @@ import {
   Waiters,
   WaitersQuery,
 } from '../schemas/common.js'
-import { listRoute } from './list.js'
+import { leaseListRoute } from './lease-list.js'
 
 const WRITE_ERRORS = [...BODY_ERRORS, 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
 const IDEMPOTENCY_ERRORS = ['STALE', 'IDEMPOTENCY_MISMATCH'] as const
@@ -183,9 +184,13 @@ function readRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const { token } = request.query
-      const lease = await readState(context, request, () => readLease(context.replica.state, name, token))
+      const lease = await readState(context, request, () => {
+        const { state } = context.replica
+        const view = readLease(state, name, token)
+        return view && leaseBody(state, view)
+      })
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', notHeldDetail(name, token))
-      return sendOk(request, reply, leaseInfoOf(lease))
+      return sendOk(request, reply, lease)
     },
   )
   app.get(
@@ -204,10 +209,10 @@ function readRoutes(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const queue = await readState(context, request, () => {
         request.span.auth.authorize('lease:read', name)
-        return context.replica.state.waiters(name, request.query.limit ?? LIMITS.pageDefault)
+        return waitersBody(context.replica.state, name, request.query.limit ?? LIMITS.pageDefault)
       })
       return sendOk(request, reply, queue)
     },
   )
-  listRoute(app, context, { name: 'leases', op: OP.list, rowSchema: Lease, list: listLeases, toBody: leaseInfoOf })
+  leaseListRoute(app, context)
 }

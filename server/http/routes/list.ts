@@ -1,4 +1,4 @@
-/** The paginated list route that leases, quotas and pools share. */
+/** The paginated list route that quotas and pools share. */
 
 import { checkName, checkPrefix, LIMITS, type Op, type ListQuery as Query } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'

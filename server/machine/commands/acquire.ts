@@ -74,6 +74,7 @@ function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlin
     lockDelayMs: c.lockDelayMs,
     priority: c.priority,
     deadlineMs,
+    sinceS: record !== null && wasEvicted(record) ? (record.sinceS ?? 0) : state.startTimeS,
     member: state.member,
     lostMs: -1,
     endMs: deadlineMs,

@@ -46,6 +46,8 @@ export interface RequestRecord extends Row, Linked<RequestRecord> {
   /** The outcome's sequence number, or 0 while there is no outcome. `atMs` is the outcome's time. */
   order: number
   atMs: number
+  /** The `sinceS` of an evicted waiter, which its retry keeps. Other records lack it, and pay nothing for it. */
+  sinceS?: number
 }
 
 export const wasEvicted = ({ outcome }: RequestRecord): boolean =>

@@ -10,7 +10,7 @@ import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { MachineLimits } from '../limits.js'
 import { FieldReader } from '../tables/field-reader.js'
 import { ExpiringTable } from './expiring-table.js'
-import { OUTCOME, type RequestRecord, recordKey, type Scope } from './record.js'
+import { OUTCOME, type RequestRecord, recordKey, type Scope, wasEvicted } from './record.js'
 import type { Scopes } from './scopes.js'
 
 interface WaiterDeadlines {
@@ -101,7 +101,10 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
 
   encode(r: RequestRecord): readonly unknown[] {
     const { scope } = r
-    return [scope.principal.name, scope.name, r.key, r.digest, r.outcome, r.ref, r.holder, r.meta, r.order, r.atMs]
+    const { key, digest, outcome, ref, holder, meta, order, atMs } = r
+    const fields = [scope.principal.name, scope.name, key, digest, outcome, ref, holder, meta, order, atMs]
+    if (wasEvicted(r) && r.sinceS) fields.push(r.sinceS)
+    return fields
   }
   load(key: string, fields: readonly unknown[], saved: number): void {
     const reader = new FieldReader().open(this.name, key, fields)
@@ -113,6 +116,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     record.meta = reader.textOrNull()
     record.order = reader.int()
     record.atMs = reader.int()
+    if (wasEvicted(record) && reader.more) record.sinceS = reader.int()
     reader.done()
     record.saved = saved
     this.#add(record)

@@ -38,6 +38,8 @@ export interface Lease extends Row, Timer {
   renewals: number
   /** The number of the renewal row that stores `endMs` and `renewals`, or NOT_RENEWED if this row does. */
   renewalRow: number
+  /** When it was granted or offered (`State.startTimeS`), or 0 if that is unknown. */
+  sinceS: number
   /** Absent on an exclusive grant, which therefore pays nothing for slots. */
   share?: Share
 }
@@ -73,7 +75,8 @@ export const leaseCodec: Codec<Lease> = {
   encode: (lease) => {
     const { state, token, holder, principal, meta, ttlMs, endMs, lockDelayMs, renewals } = lease
     const fields = [state, token, holder, principal, meta, ttlMs, endMs, lockDelayMs, renewals]
-    if (slotsOf(lease) > 1) fields.push(slotsOf(lease))
+    if (lease.sinceS > 0) fields.push(slotsOf(lease), lease.sinceS)
+    else if (slotsOf(lease) > 1) fields.push(slotsOf(lease))
     return fields
   },
   decode: (key, fields) => {
@@ -87,7 +90,11 @@ export const leaseCodec: Codec<Lease> = {
     lease.endMs = fields.int()
     lease.lockDelayMs = fields.int()
     lease.renewals = fields.int()
-    if (fields.more) lease.share = newShare(lease, Number(key.slice(lease.name.length)), fields.slots())
+    if (!fields.more) return lease
+    // A `slots` of 1 is stored only if a field follows it.
+    const slots = fields.left > 1 ? fields.int() : fields.slots()
+    if (slots > 1) lease.share = newShare(lease, Number(key.slice(lease.name.length)), slots)
+    if (fields.more) lease.sinceS = fields.int()
     return lease
   },
 }
@@ -110,5 +117,6 @@ export function blankLease(name: string): Lease {
     lockDelayMs: 0,
     principal: '',
     meta: null,
+    sinceS: 0,
   }
 }

@@ -47,9 +47,11 @@ export class Leases {
   readonly #principals = new Interner()
   readonly #holders = new Interner()
   readonly #metas = new Interner()
+  readonly #startTimeS: () => number
   #delayedCount = 0
 
-  constructor(limits: MachineLimits) {
+  constructor(limits: MachineLimits, startTimeS: () => number) {
+    this.#startTimeS = startTimeS
     this.renewals = new Renewals(limits)
   }
 
@@ -102,12 +104,18 @@ export class Leases {
     return this.#tokens.find(token)
   }
 
+  /** See `LiveTokens.visit`. */
+  visitByToken(start: number, visit: (lease: Lease | null) => boolean): number {
+    return this.#tokens.visit(start, visit)
+  }
+
   /** The name must have room. Without `slot`, the new holder gets the lowest free one. */
   add(name: string, state: number, token: number, endMs: number, grant: Grant, slot?: number): Lease {
     const lease = blankLease(name)
     lease.state = state
     lease.token = token
     lease.endMs = endMs
+    lease.sinceS = this.#startTimeS()
     this.#fill(lease, grant)
     if (slotsWanted(grant) === 1) this.#names.add(name)
     else {
@@ -126,6 +134,7 @@ export class Leases {
     lease.state = state
     lease.token = token
     lease.renewals = 0
+    lease.sinceS = this.#startTimeS()
     this.renewals.discard(lease)
     const bytesBefore = this.table.bytesOf(lease)
     this.#fill(lease, grant)

@@ -44,6 +44,19 @@ export class LiveTokens {
   }
 
   /**
+   * Visits the entries from token `start` on, in order, until `visit` returns false. An ended grant is visited as null,
+   * so that the caller can bound its work. Returns the token at which to continue, or infinity at the end.
+   */
+  visit(start: number, visit: (lease: Lease | null) => boolean): number {
+    for (let at = this.#lowerBound(start); at < this.#tokens.length; at++) {
+      const lease = this.#leases[at]!
+      const token = this.#tokens[at]!
+      if (!visit(isLive(lease, token) ? lease : null)) return token + 1
+    }
+    return Number.POSITIVE_INFINITY
+  }
+
+  /**
    * Returns the index of the first token >= `token`. Live tokens are spread almost evenly, so this starts with an
    * interpolated guess (Perl, Itai and Avni, 1978), gallops from there (Bentley and Yao, 1976), and finishes with a
    * binary search. It touches two or three cache lines; a plain binary search over a million tokens touches twenty.

@@ -99,6 +99,7 @@ export function transferTo(state: State, lease: Lease, waiter: Waiter, principal
 export function evict(state: State, waiter: Waiter, why: string): void {
   state.waiters.remove(waiter)
   const { record, id, deadlineMs } = waiter
+  if (record !== null) record.sinceS = waiter.sinceS
   if (record !== null && deadlineMs === NO_DEADLINE) state.records.settle(record, OUTCOME.displaced, id)
   else if (record !== null) state.records.settle(record, OUTCOME.evicted, deadlineMs)
   state.settle(waiter.id, rejected('OUTCOME_UNKNOWN', `${why}: retry it with the same request token`))

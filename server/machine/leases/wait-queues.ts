@@ -29,6 +29,8 @@ export class WaitQueues {
   readonly #queues = new Map<string, Waiter[]>()
   /** By lease name, the number of waiters with `slots` above 1. Only they can be admitted next to a holder. */
   readonly #sharing = new Map<string, number>()
+  /** By lease name, the results of `longestWaiting`. Only reads fill it, and a change to a queue drops its entry. */
+  readonly #longest = new Map<string, Waiter>()
   readonly #backlog: Backlog
 
   constructor(backlog: Backlog) {
@@ -61,6 +63,27 @@ export class WaitQueues {
     return this.#queues.get(name)?.[0] ?? null
   }
 
+  /** It need not be the first in the queue: it may have a low priority, or have lost its place. */
+  longestWaiting(name: string): Waiter | null {
+    const queue = this.#queues.get(name)
+    if (queue === undefined) return null
+    if (queue.length === 1) return queue[0]!
+    const longest =
+      this.#longest.get(name) ?? queue.reduce((a, b) => ((a.sinceS - b.sinceS || a.id - b.id) < 0 ? a : b))
+    this.#longest.set(name, longest)
+    return longest
+  }
+
+  /** Yields each queue with its lease's name. Queues may change during iteration; new ones may be left out. */
+  *queues(): Generator<readonly [string, readonly Waiter[]], void> {
+    // A Map also iterates over entries that are added meanwhile, which under load might never end.
+    let left = this.#queues.size
+    for (const entry of this.#queues) {
+      if (left-- === 0) return
+      yield entry
+    }
+  }
+
   /** The first connected waiter that has not timed out. If `holder` is not null, only waiters with that name count. */
   firstConnected(name: string, holder: string | null, nowMs: number): Waiter | null {
     for (const waiter of this.#queues.get(name) ?? []) {
@@ -82,6 +105,7 @@ export class WaitQueues {
   remove(waiter: Waiter): void {
     this.table.remove(String(waiter.id), waiter)
     this.#timers.remove(waiter)
+    this.#longest.delete(waiter.name)
     const queue = this.#queues.get(waiter.name)!
     if (queue.length === 1) this.#queues.delete(waiter.name)
     else if (queue[0] === waiter) queue.shift()
@@ -134,6 +158,7 @@ export class WaitQueues {
 
   #index(waiter: Waiter): void {
     this.#timers.add(waiter)
+    this.#longest.delete(waiter.name)
     const queue = this.#queues.get(waiter.name)
     if (queue === undefined) this.#queues.set(waiter.name, [waiter])
     else queue.splice(positionOf(queue, waiter), 0, waiter)

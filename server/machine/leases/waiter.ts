@@ -5,6 +5,7 @@ import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { RequestRecord } from '../idempotency/record.js'
 import type { Row } from '../tables/dirty-rows.js'
+import type { FieldReader } from '../tables/field-reader.js'
 import type { Codec } from '../tables/table.js'
 
 /** The deadline of a waiter that has no time limit. */
@@ -23,6 +24,8 @@ export interface Waiter extends Row, Timer {
   readonly priority: number
   /** The cluster time at which the wait times out, or NO_DEADLINE. Fixed by the first attempt. */
   readonly deadlineMs: number
+  /** When the first attempt was queued (`State.startTimeS`), or 0 if that is unknown. */
+  readonly sinceS: number
   /** The member that the client is connected to. */
   member: string
   /** When the connection was lost, or -1 while it is connected. */
@@ -61,7 +64,7 @@ export const waiterCodec: Codec<Waiter> = {
     w.lostMs,
     w.endMs,
     ...(w.slots === undefined ? [] : [w.slots]),
-    ...(w.groups === undefined ? [] : [w.groups]),
+    ...(w.sinceS > 0 ? [w.groups ?? null, w.sinceS] : w.groups === undefined ? [] : [w.groups]),
   ],
   decode: (key, fields) => ({
     saved: 0,
@@ -81,7 +84,13 @@ export const waiterCodec: Codec<Waiter> = {
     member: fields.text(),
     lostMs: fields.int(),
     endMs: fields.int(),
-    ...(fields.more && !fields.atText && { slots: fields.slots() }),
-    ...(fields.more && { groups: fields.text() }),
+    ...decodeOptional(fields),
   }),
+}
+
+/** Absent groups are stored as null if a field follows them. */
+function decodeOptional(fields: FieldReader): Pick<Waiter, 'sinceS' | 'slots' | 'groups'> {
+  const slots = fields.atNumber && { slots: fields.slots() }
+  const groups = fields.left > 1 ? fields.textOrNull() : fields.more ? fields.text() : null
+  return { sinceS: fields.more ? fields.int() : 0, ...slots, ...(groups !== null && { groups }) }
 }

@@ -73,6 +73,16 @@ export class FieldReader {
     return typeof this.#fields[this.#at] === 'string'
   }
 
+  /** Whether the next field is a number. */
+  get atNumber(): boolean {
+    return typeof this.#fields[this.#at] === 'number'
+  }
+
+  /** The number of fields that have not been read. */
+  get left(): number {
+    return this.#fields.length - this.#at
+  }
+
   get more(): boolean {
     return this.#at < this.#fields.length
   }

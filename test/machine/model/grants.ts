@@ -170,7 +170,7 @@ export class ModelGrants extends ModelMemory {
     let slot = 0
     while (taken.includes(slot)) slot++
     const asked = { name, holder, principal, ttlMs, lockDelayMs, meta, slots }
-    const g = { ...asked, token: ++this.token, endMs, renewals: 0, claimed, slot }
+    const g = { ...asked, token: ++this.token, endMs, renewals: 0, claimed, slot, sinceS: this.startTimeS }
     this.grants.push(g)
     return g
   }
@@ -179,7 +179,7 @@ export class ModelGrants extends ModelMemory {
   timeOut(w: Waiter): void {
     drop(this.waiting, w)
     if (this.timeoutMs(w) < w.deadlineMs) {
-      this.recordWaiterOutcome(w.id, { kind: 'evicted', deadlineMs: w.deadlineMs })
+      this.recordWaiterOutcome(w.id, { kind: 'evicted', deadlineMs: w.deadlineMs, sinceS: w.sinceS })
       this.settled.push({ waiter: w.id, reply: errorReply('OUTCOME_UNKNOWN') })
       return
     }

@@ -18,6 +18,7 @@ export interface Grant {
   claimed: boolean
   slot: number
   slots: number
+  sinceS: number
 }
 /** A revoke of all holders that is still in progress. */
 export interface PendingRevoke {
@@ -35,6 +36,7 @@ export interface Waiter {
   deadlineMs: number
   member: string
   lostMs: number | null
+  sinceS: number
 }
 export interface Tombstone {
   token: number
@@ -50,7 +52,7 @@ export type Outcome =
   | { kind: 'revoked'; token: number }
   | { kind: 'notFound' }
   | { kind: 'canceled' }
-  | { kind: 'evicted'; deadlineMs: number }
+  | { kind: 'evicted'; deadlineMs: number; sinceS: number }
 export interface RequestRecord {
   principal: string
   scope: string
@@ -123,6 +125,11 @@ export class ModelMemory {
 
   constructor(limits: MachineLimits) {
     this.limits = limits
+  }
+
+  /** When a grant or a wait of this entry began, or 0 before format 5. */
+  get startTimeS(): number {
+    return this.format >= 5 ? Math.floor(this.entry.wallMs / 1_000) : 0
   }
 
   /** Copies the pool events that the real machine emitted at the current position. */

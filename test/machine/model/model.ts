@@ -266,7 +266,8 @@ export class Model extends ModelGrants {
     }
     if (this.queueOf(c.name).length >= this.limits.waitersPerNameMax) return errorReply('LIMIT_REACHED')
     const id = ++this.waiterIds
-    this.waiting.push({ id, command: c, deadlineMs, member: this.entry.member, lostMs: null })
+    const sinceS = r?.outcome.kind === 'evicted' ? r.outcome.sinceS : this.startTimeS
+    this.waiting.push({ id, command: c, deadlineMs, member: this.entry.member, lostMs: null, sinceS })
     this.recordOutcome(r, { kind: 'queued', waiter: id })
     return { code: QUEUED, fields: [id] }
   }

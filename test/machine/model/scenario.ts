@@ -252,7 +252,7 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
 type Batch = Pick<Entry, 'member' | 'incarnation' | 'batch' | 'commands'>
 
 /** Generated incarnations support formats up to a random value between 1 and this. */
-export const FORMAT_MAX = 4
+export const FORMAT_MAX = 5
 
 /** Turns abstract steps into entries, based on the model's current state. */
 export class Scenario {

@@ -8,6 +8,14 @@ import { reloaded } from '../driver.js'
 import { checkHolders, InvariantChecker, must } from './invariants.js'
 import { Model, withoutDetail } from './model.js'
 import { crowdedHistory, FORMAT_MAX, history, limits, Scenario, type Step } from './scenario.js'
+import { byWait, searchAll, searchModel, searchOf } from './search.js'
+
+/** Each step checks one of them. */
+const SEARCHES = (['waiters', 'age', 'wait', 'name'] as const).flatMap((order) =>
+  [{}, { holder: 'h' }, { waiting: true }, { holder: 'h2', prefixes: ['a', 'c'] }].map((filter) =>
+    searchOf({ ...filter, order, limit: 2 }),
+  ),
+)
 
 /** One machine with its model, invariant checker and disk. */
 class Trial {
@@ -40,6 +48,7 @@ class Trial {
       for (const [entry, before] of this.#log) assertSame(this.#machine.apply(entry), before, 'replay is deterministic')
     }
     this.#compareViews()
+    this.#compareSearch()
   }
 
   #checkpoint(): void {
@@ -53,6 +62,18 @@ class Trial {
     this.#log.push([entry, applied])
     this.#checker.check(entry, applied, this.#machine.watermarkMs)
     assertSame(bare(applied), bare(expected), 'the machine matches the model')
+  }
+
+  #compareSearch(): void {
+    const machine = this.#machine
+    const model = this.#model
+    const search = SEARCHES[(model.timeMs + model.token) % SEARCHES.length]!
+    assertSame(searchAll(machine, search, 3), searchModel(model, search), 'a search')
+    assertSame(
+      model.grants.map(({ name, token }) => [machine.heldSinceS(token), machine.waitingSinceS(name)]),
+      model.grants.map(({ name, sinceS }) => [sinceS, byWait(model, name)[0]?.sinceS ?? 0]),
+      'the start times',
+    )
   }
 
   #compareViews(): void {

@@ -53,16 +53,15 @@ const CHANGES: readonly Change[] = [
         case INTERNAL_OP.waiterLost:`,
   },
   {
-    find: 'if (slotsOf(lease) > 1)',
+    find: 'if (lease.sinceS > 0)',
     inFileWith: LEASE_ROW,
-    replace: 'if (lease.tally > 0) fields.push(slotsOf(lease), lease.tally)\n        else if (slotsOf(lease) > 1)',
+    replace: 'if (lease.tally > 0) fields.push(slotsOf(lease), lease.sinceS, lease.tally)\n else if (lease.sinceS > 0)',
   },
   {
-    find: 'return lease;',
+    find: 'lease.sinceS = fields.int();',
     inFileWith: LEASE_ROW,
-    replace: 'if (fields.more) lease.tally = fields.int()\n        return lease;',
+    replace: 'lease.sinceS = fields.int()\n        if (fields.more) lease.tally = fields.int()',
   },
-  { find: 'fields.slots()', inFileWith: LEASE_ROW, replace: 'fields.int()' },
   { find: 'meta: null', inFileWith: LEASE_ROW, replace: 'meta: null, tally: 0' },
   {
     // Each batch of client commands increments the tally of its first command's lease.

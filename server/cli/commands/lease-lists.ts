@@ -1,0 +1,95 @@
+/** `leasehold lease list` and `leasehold lease waiters`: find leases, and show who waits for one. */
+
+import type { Body } from '../api/bodies.js'
+import { type Listing, list, listFlags } from '../api/pagination.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { command } from '../framework/command.js'
+import { formatDuration, jsonLine, table } from '../io/output.js'
+
+/** The time since an ISO 8601 time, by this machine's clock and in whole seconds, or `-` if there is none. */
+export function formatSince(time: string | undefined): string {
+  if (time === undefined) return '-'
+  const seconds = Math.floor((Date.now() - Date.parse(time)) / 1_000)
+  return seconds < 1 ? '0 s' : formatDuration(seconds * 1_000)
+}
+
+const { prefix, ...pageFlags } = listFlags
+
+export const listLeases = command({
+  name: 'lease list',
+  summary: 'list held leases, or find them by holder or waiters',
+  operands: [],
+  flags: {
+    prefix,
+    holder: {
+      type: 'string',
+      format: 'prefix',
+      help: 'only leases with a holder or waiter whose name has this prefix',
+    },
+    waiting: { type: 'boolean', help: 'only leases with waiters' },
+    order: {
+      type: 'string',
+      choices: ['name', 'waiters', 'age', 'wait'],
+      default: 'name',
+      help: 'sort by name, most waiters, oldest grant or longest wait',
+    },
+    ...pageFlags,
+  },
+  notes: [
+    'A shared lease shows its oldest holder and the number of others, as in web-1+2. WAITED is the longest wait.',
+  ],
+  run({ settings, io }) {
+    const { holder, waiting, order } = settings
+    // Defaults are left out, because older members reject these parameters.
+    const filters = {
+      ...(holder && { holder }),
+      ...(waiting && { waiting: 'true' }),
+      ...(order !== 'name' && { order }),
+    }
+    const head = holder ? [...LEASES.head, 'MATCH'] : LEASES.head
+    return list({ ...LEASES, head, filters }, settings, io)
+  },
+})
+
+const LEASES: Listing<Body<'Lease'>> = {
+  path: '/v1/leases',
+  field: 'leases',
+  head: ['NAME', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'WAITERS', 'HELD', 'WAITED'],
+  cells: ({ name, holder, token, remainingMs, state = 'held', waiters = 0, holderCount = 1, match, ...times }) => [
+    name,
+    holderCount > 1 ? `${holder}+${holderCount - 1}` : holder,
+    String(token),
+    formatDuration(remainingMs),
+    state,
+    String(waiters),
+    formatSince(times.heldSince),
+    formatSince(times.waitingSince),
+    ...(match === undefined ? [] : [`${match.holder} ${match.waiting ? 'waits' : 'holds'}`]),
+  ],
+}
+
+export const listWaiters = command({
+  name: 'lease waiters',
+  summary: 'list the waiters of a lease, next first',
+  operands: [{ name: 'NAME', format: 'name' }],
+  flags: { limit: listFlags.limit, ...clientFlags },
+  async run({ settings, operands: [name = ''], io }) {
+    const path = `/v1/leases/${encodeURIComponent(name)}/waiters?limit=${settings.limit}`
+    const response = await connect(settings, io).request<Body<'Waiters'>>({ method: 'GET', path })
+    if (settings.json) return void io.out(jsonLine(response))
+    const { waiters, count } = response.body
+    const rows = waiters.map(({ holder, waitingSince, priority, slots, connected, meta }) =>
+      [
+        holder,
+        waitingSince ?? '-',
+        formatSince(waitingSince),
+        priority,
+        slots,
+        connected ? 'yes' : 'no',
+        meta ?? '',
+      ].map(String),
+    )
+    await io.out(table(['HOLDER', 'SINCE', 'WAITED', 'PRIORITY', 'SLOTS', 'CONNECTED', 'META'], rows, io.color))
+    if (count > waiters.length) io.err(`${waiters.length} of ${count} waiters shown\n`)
+  },
+})
