@@ -26,12 +26,13 @@ export const WEIGHT = {
 /** Long tests by path prefix, in the order in which they start: the slowest first. The longest matching prefix applies. */
 const LONG: readonly (readonly [weight: number, ...prefixes: string[]])[] = [
   [WEIGHT.background, 'simulation/'],
-  [WEIGHT.normal, 'chaos/'],
+  [WEIGHT.normal, 'console/'],
   [WEIGHT.light, 'install/installs', 'install/programs', 'repo/dockerfile'],
-  [WEIGHT.normal, 'console/', 'tour/', 'kill/', 'cli/cluster/damage', 'deploy/kubernetes', 'python/', 'storage/', ''],
+  [WEIGHT.normal, 'tour/', 'kill/', 'cli/cluster/damage', 'deploy/kubernetes', 'python/', 'storage/', ''],
   [
     WEIGHT.exclusive,
     'bench/',
+    'chaos/chaos',
     'cli/cluster/hung-disk',
     'cli/cluster/limiter-paused',
     'cli/run/run',

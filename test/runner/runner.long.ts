@@ -25,16 +25,24 @@ t.test('the plan has every file once, and every rule applies to a file', async (
 })
 
 t.test('jobs overlap as far as their weights allow', async (t) => {
-  const names = ['deploy/pods', 'a/a', 'a/b', 'install/installs', 'install/programs', 'chaos/chaos', 'simulation/raft']
+  const names = [
+    'deploy/pods',
+    'a/a',
+    'a/b',
+    'install/installs',
+    'install/programs',
+    'console/console',
+    'simulation/raft',
+  ]
   const running = new Set<string>()
   const starts: string[] = []
   await schedule(plan(names.map((name) => `test/${name}.long.ts`)), async (job) => {
     const name = /(\w+)\.long/.exec(job.name)![1]!
     starts.push([...running.add(name)].join())
-    for (let turn = 0; turn < ({ raft: 20, chaos: 3 }[name] ?? 2); turn++) await setImmediate()
+    for (let turn = 0; turn < ({ raft: 20, console: 3 }[name] ?? 2); turn++) await setImmediate()
     running.delete(name)
   })
-  t.strictSame(starts.slice(3), ['raft,chaos,installs,programs', 'raft,chaos,a', 'raft,a,b', 'raft,pods'])
+  t.strictSame(starts.slice(3), ['raft,console,installs,programs', 'raft,console,a', 'raft,a,b', 'raft,pods'])
 })
 
 t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {
