@@ -22,7 +22,10 @@ export interface ClientOptions {
   readonly holder?: string | undefined
   /** An API key or JWT. A cluster with authentication disabled ignores it. */
   readonly credential?: string | undefined
-  /** A file that contains the credential. It is read for each connection, so it can be replaced at any time. */
+  /**
+   * A file that contains the credential. It is read for each connection, so it can be replaced at any time. While it is
+   * missing or truncated, the previous credential applies.
+   */
   readonly credentialFile?: string | undefined
   /**
    * The fraction subtracted from every grant's validity to allow for clock rate differences. At least 0.015, and below
@@ -32,6 +35,7 @@ export interface ClientOptions {
   readonly drift?: number | undefined
   /**
    * The time limit for a request, including its retries: 1 ms to 1 hour. For an acquire, it is added to `wait`.
+   * After a stall of this process's event loop, a request gets back the time that it had left, up to 1 s.
    * @defaultValue `'10s'`
    */
   readonly timeout?: Duration | undefined
@@ -58,7 +62,8 @@ export interface ClientOptions {
   readonly cache?: boolean | undefined
   /**
    * Whether a client that keeps acquiring leases moves to the leader, if the leader's advertised address is among
-   * `endpoints`. That saves each request a round trip between members.
+   * `endpoints`. That saves each request a round trip between members. The client stays where it is if it uses quotas,
+   * pools or watches, has a queued acquire, always has calls pending, or was recently rejected as `OVERLOADED`.
    * @defaultValue `true`
    */
   readonly preferLeader?: boolean | undefined
@@ -204,7 +209,10 @@ export interface CloseOptions {
   readonly release?: boolean | undefined
 }
 
-/** What a leader's work returns: `'again'` to be called again, or `'stop'` to step down. */
+/**
+ * What a leader's work returns: `'again'` to be called again, or `'stop'` to step down. After any other result, it is
+ * called again after 1 s, with a warning.
+ */
 export type LeadDecision = 'again' | 'stop'
 
 /** One holder of a lease. The fields that {@link LeaseInfo} also has mean the same. */

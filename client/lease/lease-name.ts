@@ -16,7 +16,8 @@ const HASH_DIGITS = 32
  * characters, which leaves 127 for a prefix. Different strings get different names; nothing is normalized.
  *
  * The result is the same in every version: the runs of `A-Z a-z 0-9 . _ @` in the text, joined with `-` and cut to 95
- * characters, then `:` and the first 32 lowercase hex digits of the SHA-256 of the text in UTF-8.
+ * characters, then `:` and the first 32 lowercase hex digits of the SHA-256 of the text in UTF-8. A lone
+ * surrogate is hashed as its three bytes (WTF-8).
  *
  * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if `text` is not a string.
  * @example

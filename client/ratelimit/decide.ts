@@ -58,6 +58,7 @@ export interface RateLimitOptions<Request, Response = { readonly statusCode: num
    * The statuses that count against the limit, or a function that returns whether a response does. Needs `key`. Every
    * request is charged before its handler runs and refunded afterward, so concurrent requests cannot exceed the limit.
    * While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get `Retry-After: 1`.
+   * Such requests are marked under a second key of the quota, which can add a round trip but does not count as usage.
    *
    * A thrown error is judged by the response that the framework makes of it. A handler wrapped by `rateLimitFetch`
    * has none yet, so its error is judged as a 500, or always counts if it names its own response. An aborted request
