@@ -1,30 +1,41 @@
-/** Renders the command definitions: help for cli.md, and tables of settings for configuration.md. */
-import { commandHelp, commands, placeholder } from '@leasehold/server/cli'
-import { FORWARDING_NOTE } from '#server/cli/commands/cluster.js'
+/** Renders the command definitions: synopses for cli.md, and tables of settings for configuration.md. */
+import { commands, placeholder } from '@leasehold/server/cli'
 import { clientFlags } from '#server/cli/flags/client.js'
 import type { Command, Flag, Flags } from '#server/cli/framework/command.js'
+import { usage } from '#server/cli/framework/help.js'
 import { type Regions, table, wrap } from './markdown.js'
 
 const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
+/** The first words of commands that have their own section in cli.md. */
+const SECTIONS = ['lease', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
+const NO_BREAK_SPACE = '\u00a0'
 
-/** The command's help, without the flags that configuration.md lists and the note that cli.md states once. */
-function help(command: Command): string {
-  const own = Object.entries(command.flags).filter(([, flag]) => !command.configurable && !CLIENT_FLAGS.includes(flag))
-  const [usage = '', ...lines] = commandHelp({ ...command, flags: Object.fromEntries(own) }).split('\n')
-  const body = lines.filter((line) => line !== '' && line !== FORWARDING_NOTE).map((line) => `  ${line}`)
-  return [
-    usage.replace(/^usage: | \[FLAGS\]$/g, ''),
-    ...body.map((line) => wrap(line, /^ +--.*? {2,}/.exec(line)?.[0].length ?? 2)),
-  ].join('\n')
+const flagUsage = (name: string, flag: Flag): string =>
+  flag.type === 'boolean' ? `--${name}` : `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}`
+
+/** The command's usage and summary. It omits the flags that configuration.md lists. */
+export function synopsis(command: Command): string {
+  const own = Object.entries(command.flags)
+    .filter(([, flag]) => !CLIENT_FLAGS.includes(flag))
+    .map(([name, flag]) => {
+      const required = command.required?.includes(name) || flag.help.endsWith('(required)')
+      const text = required ? flagUsage(name, flag) : `[${flagUsage(name, flag)}]`
+      return flag.many ? `${text}...` : text
+    })
+  const flags = command.configurable ? ['[FLAGS]'] : own
+  const [head, ...rest] = usage(command).split(/ (?=-- )/)
+  const parts = [...flags, ...rest].map((part) => part.replaceAll(' ', NO_BREAK_SPACE))
+  const line = wrap(['leasehold', head, ...parts].join(' '), 4).replaceAll(NO_BREAK_SPACE, ' ')
+  return `${line}\n  ${command.summary.replace(/^./, (first) => first.toUpperCase())}.`
 }
 
-/** One region per group of commands, named after their first word. */
+/** One region per section, and `other` for the remaining commands. */
 export function commandRegions(): Regions {
-  const groupOf = ({ name }: Command) => name.split(' ')[0]!
+  const sectionOf = ({ name }: Command) => SECTIONS.find((word) => word === name.split(' ')[0]) ?? 'other'
   return Object.fromEntries(
-    commands.map(groupOf).map((group) => {
-      const helps = commands.filter((command) => groupOf(command) === group).map(help)
-      return [group, `\`\`\`text syntax\n${helps.join('\n\n')}\n\`\`\``]
+    [...SECTIONS, 'other'].map((section) => {
+      const synopses = commands.filter((command) => sectionOf(command) === section).map(synopsis)
+      return [section, `\`\`\`text syntax\n${synopses.join('\n\n')}\n\`\`\``]
     }),
   )
 }
@@ -35,14 +46,12 @@ const withCodeSpans = (text: string): string => text.replaceAll(/--[a-z-]+|https
 
 function settingsTable(flags: Flags): string {
   const rows = Object.entries(flags).map(([name, flag]) => {
-    // A default that is computed at run time is described at the end of the help.
-    const [, meaning = '', described = '-'] = /^(.*?)(?: \(default: (.*)\))?$/.exec(withCodeSpans(flag.help))!
-    const usage = flag.type === 'boolean' ? `--${name}` : `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}`
-    const fixed = flag.default ?? (flag.type === 'boolean' ? false : undefined)
-    const names = flag.env === undefined ? [usage] : [usage, flag.env]
-    return [names.map(code).join('<br>'), fixed === undefined ? described : code(fixed), meaning]
+    const names = [flagUsage(name, flag), flag.env].filter((text) => text !== undefined)
+    // A default that is computed at run time is already at the end of the help.
+    const fixed = flag.default === undefined ? '' : ` (default: ${code(flag.default)})`
+    return [names.map(code).join('<br>'), withCodeSpans(flag.help) + fixed]
   })
-  return table(['flag, variable', 'default', 'meaning'], rows)
+  return table(['flag, variable', 'meaning'], rows)
 }
 
 export function settingRegions(): Regions {

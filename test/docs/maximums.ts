@@ -21,6 +21,7 @@ const count = (...values: number[]): string => values.map((value) => value.toLoc
 
 const REQUESTS = [
   ['name', bytes(L.nameBytesMax)],
+  ['API key or JWT', `${count(L.credentialBytesMax)} bytes`],
   ['TTL', `${time(L.ttlMsMin)} to ${time(L.ttlMsMax)}`],
   ['wait; lock-delay', `${time(L.waitMsMax)}; ${time(L.lockDelayMsMax)}`],
   ['`slots`; holders in one read', count(L.slotsMax, L.holdersPerReadMax)],

@@ -1,5 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import { command } from '#server/cli/framework/command.js'
 import t from '#tap'
+import { synopsis } from './commands.js'
 import { fillRegions } from './markdown.js'
 import { generatePages, referencePath } from './pages.js'
 
@@ -12,6 +14,23 @@ t.test('only regions are rewritten, and a missing or unknown region is an error'
   t.equal(fillRegions('page.md', page('old'), { a: 'new $&' }), page('new $&'))
   t.throws(() => fillRegions('page.md', page('old'), { a: '', b: '' }), /must have the generated regions a, b/)
   t.throws(() => fillRegions('page.md', page('old'), {}), /but has a/)
+})
+
+t.test('a synopsis marks optional and repeated flags, and puts them before the nested command', async (t) => {
+  const sample = command({
+    name: 'try',
+    summary: 'try a command',
+    operands: [{ name: 'NAME' }],
+    takesCommand: true,
+    flags: {
+      token: { type: 'integer', help: '' },
+      mode: { type: 'string', choices: ['a', 'b'], many: true, help: '' },
+      quiet: { type: 'boolean', help: '' },
+    },
+    required: ['token'],
+    run: async () => {},
+  })
+  t.equal(synopsis(sample), 'leasehold try NAME --token N [--mode a|b]... [--quiet] -- CMD [ARG...]\n  Try a command.')
 })
 
 t.test('the server logs every event that log-events.md lists', async (t) => {

@@ -21,17 +21,22 @@ export interface Page {
 export const referencePath = (file: string): string =>
   fileURLToPath(new URL(`../../../docs/reference/${file}`, import.meta.url))
 
+/** A title of at most this many words only spells out its code, so the page omits it. */
+const SHORT_TITLE_WORDS = 3
+
 function errorRegions(): Regions {
-  const rows = Object.entries(ERRORS)
-    .sort(([, a], [, b]) => (a.status || 600) - (b.status || 600))
-    .map(([code, { status, wire, retryable, title, help }]) => [
-      `\`${code}\``,
-      String(status || '-'),
-      String(wire || '-'),
-      retryable ? 'yes' : 'no',
-      `${title}. ${help}`,
-    ])
-  return { errors: table(['code', 'HTTP', 'wire', 'retryable', 'meaning'], rows) }
+  const errors = Object.entries(ERRORS).sort(([, a], [, b]) => (a.status || 600) - (b.status || 600))
+  const tableOf = (retryable: boolean) => {
+    const rows = errors
+      .filter(([, error]) => error.retryable === retryable)
+      .map(([code, { status, title, help }]) => [
+        `\`${code}\``,
+        String(status || '-'),
+        title.split(' ').length > SHORT_TITLE_WORDS ? `${title}. ${help}` : help,
+      ])
+    return table(['code', 'HTTP', 'what to do'], rows)
+  }
+  return { retryable: tableOf(true), permanent: tableOf(false) }
 }
 
 /** One region per metric type, from the text that `/metrics` serves. */

@@ -46,7 +46,7 @@ export const history = command({
     return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
   },
   notes: [
-    'Lists changes oldest first. Without NAME, covers all names.',
+    'Lists changes oldest first. Without NAME, covers all names. A time without a date means its latest occurrence.',
     '--json prints one page as the server returns it, or one change per line with --all, --since, --until or --tail.',
     '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1.',
   ],

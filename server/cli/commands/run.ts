@@ -34,6 +34,7 @@ export const run = command({
     'The lease is renewed while the command runs, and signals are forwarded to the command.',
     'If renewals fail, its process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.',
     "Exits with the command's exit code, or by the same signal ($? is 128 + n).",
+    '--at-least raises a shorter --ttl, and does not delay the exit. Under nohup, both processes survive the terminal.',
     'Other exit codes: 75 not acquired, 76 lease lost, 77 not authorized, 126 not executable, 127 not found.',
   ],
   async run({ settings, operands: [name = ''], rest, io }) {

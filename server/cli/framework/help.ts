@@ -31,7 +31,7 @@ export function commandHelp(command: Command): string {
   ].join('\n')
 }
 
-function usage(command: Command): string {
+export function usage(command: Command): string {
   const operands = command.operands.map(formatOperand)
   return [command.name, ...operands, ...(command.takesCommand ? ['-- CMD [ARG...]'] : [])].join(' ')
 }

@@ -86,7 +86,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   connections: 'Open client connections, including WebSocket sessions',
   certificate_end_seconds: 'Earliest expiry of any certificate in use, including CAs, in Unix time; 0 without TLS',
   jwt_issuers_failing: 'JWT issuers whose latest key refresh failed; their last valid keys, if any, stay in use',
-  backup_age_seconds: 'Age of the last recorded backup, or time spent without one; absent before format 4',
+  backup_age_seconds: 'Age of the last recorded backup, or time spent without one',
   api_key_expiry_seconds: 'Earliest expiry of any valid API key, in Unix time; 0 if none expires',
   history_missing_events: 'History events that were not trimmed, but that this member lacks',
   disk_free_bytes: 'Free space on the disk that holds the data directory',
