@@ -1,4 +1,4 @@
-/** The frame around every view: navigation, identity, theme, and whether the data is live. */
+/** The frame around every view: the cluster's name, navigation, identity, theme, time zone, and whether the data is live. */
 import type { JSX } from 'preact'
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { getCredential } from '../api/credential.js'
@@ -14,7 +14,7 @@ import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
 import { Quotas } from '../views/quotas/quotas.js'
 import { withFilters } from './filters.js'
-import type { Identity } from './identity.js'
+import { type Identity, useClusterName } from './identity.js'
 import { keepFocus } from './keep-focus.js'
 import { detailOf, href, type Route, type Section, useRoute, type ViewProps } from './route.js'
 import { ThemeButton } from './theme.js'
@@ -56,7 +56,12 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
         </button>
         <a class="brand" href={href('overview')}>
           <img src="icon.svg" alt="" width="28" height="28" />
-          Leasehold
+          <span>
+            Leasehold
+            <span class="cluster-name" title={identity.cluster && `Cluster ID ${identity.cluster.id}`}>
+              {useClusterName()}
+            </span>
+          </span>
         </a>
         <nav aria-label="Sections">
           {SECTIONS.map(({ id, title }) => (

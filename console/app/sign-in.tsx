@@ -16,7 +16,7 @@ export function SignIn({ rejection, onSubmit }: Props): JSX.Element {
   const input = useRef<HTMLInputElement>(null)
   const [problem, setProblem] = useState(getCredential() === null ? null : `Not signed in: ${rejection.message}.`)
   useEffect(() => {
-    document.title = 'Sign in · Leasehold'
+    document.title = `${location.host} · Sign in · Leasehold`
     input.current?.focus()
   }, [])
   const submit = (event: Event): void => {
@@ -30,6 +30,8 @@ export function SignIn({ rejection, onSubmit }: Props): JSX.Element {
       <form class="card" onSubmit={submit}>
         <img src="icon.svg" alt="" width="40" height="40" />
         <h1>Sign in to Leasehold</h1>
+        {/* The cluster's name is only for those who have signed in. */}
+        <p class="muted">{location.host}</p>
         <label class="field">
           <span>API key or JWT</span>
           <input ref={input} type="password" autocomplete="off" required />

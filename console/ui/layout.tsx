@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect } from 'preact/hooks'
 import { withFilters } from '../app/filters.js'
+import { useClusterName } from '../app/identity.js'
 import { visible } from './format.js'
 import type { Tone } from './notice.js'
 import { Text } from './text.js'
@@ -17,9 +18,11 @@ interface PageProps {
 }
 
 export function Page({ title, parent, badges, actions, children }: PageProps): JSX.Element {
+  // The cluster comes first, because a narrow tab shows only the start.
+  const tabTitle = [useClusterName(), title, parent?.title, 'Leasehold'].filter(Boolean).join(' · ')
   useEffect(() => {
-    document.title = `${visible(title)} · Leasehold`
-  }, [title])
+    document.title = visible(tabTitle)
+  }, [tabTitle])
   return (
     <div class="page">
       <div class="page-head">

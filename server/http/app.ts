@@ -33,7 +33,7 @@ import { accessRoutes } from './routes/access.js'
 import { type AskPeers, activityRoute } from './routes/activity.js'
 import { backupRoute } from './routes/backup.js'
 import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
-import { consoleRoutes, type LoadConsole } from './routes/console.js'
+import { consoleRoutes, isBrowserAtRoot, type LoadConsole, redirectToConsole } from './routes/console.js'
 import { healthRoutes } from './routes/health.js'
 import { historyRoutes } from './routes/history.js'
 import { leaseRoutes } from './routes/leases.js'
@@ -94,7 +94,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   // Handlers serialize their own bodies. Response schemas only document them.
   app.setSerializerCompiler(() => JSON.stringify)
   await registerWebSockets(app, context)
-  addLifecycleHooks(app, context, connections, options.originRules ?? LOOPBACK_RULES)
+  addLifecycleHooks(app, context, connections, options)
   addErrorHandlers(app, context, table)
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
@@ -198,6 +198,7 @@ function createContext(options: HttpOptions, limits: HttpLimits, app: App): Cont
     port: options.port ?? null,
     metrics: options.metrics ?? null,
     version: info.version,
+    displayName: info.displayName ?? null,
     ...(peers !== undefined && { peers }),
     ...(backup !== undefined && { backup }),
   }
@@ -210,7 +211,8 @@ function listeningUrl(app: App, scheme: string): string | null {
   return `${scheme}://${host}:${address.port}`
 }
 
-function addLifecycleHooks(app: App, context: Context, connections: ConnectionLimit, originRules: OriginRules): void {
+function addLifecycleHooks(app: App, context: Context, connections: ConnectionLimit, options: HttpOptions): void {
+  const { originRules = LOOPBACK_RULES, loadConsole } = options
   const { intake, clock } = context
   const tracker = new RequestTracker(context)
   app.decorateRequest('span')
@@ -229,7 +231,8 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
       done(error as Error)
       return
     }
-    done()
+    if (loadConsole !== undefined && isBrowserAtRoot(request)) redirectToConsole(request, reply)
+    else done()
   })
   addAuthHooks(app, context)
   app.addHook('onRequest', (request, _reply, done) => {

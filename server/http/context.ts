@@ -27,6 +27,7 @@ export type App = FastifyInstance<
 
 export interface HttpInfo {
   readonly version: string
+  readonly displayName?: string | undefined
   /** The URL advertised to clients. Default: the listen address. */
   readonly url?: string
 }
@@ -45,6 +46,8 @@ export interface Context {
   readonly metrics: MetricsSource | null
   readonly limits: HttpLimits
   readonly version: string
+  /** The cluster's name, as this member was given it. */
+  readonly displayName: string | null
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
   /** Starts a backup of this member's state. Without it, the route is not registered. */

@@ -1,5 +1,5 @@
 export { createHttp, type HttpOptions } from './app.js'
-export type { App } from './context.js'
+export type { App, HttpInfo } from './context.js'
 export { HTTP_LIMITS, type HttpLimits } from './limits.js'
 export { REDACTED, ServerTelemetry } from './observability/telemetry.js'
 export { createTraceparent, parseTraceparent } from './observability/traceparent.js'

@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
 import { GROUP_FORMAT } from '@leasehold/protocol'
 import { installBootstrapKey, KeySetSync } from '../access/index.js'
-import type { ServerTelemetry } from '../http/index.js'
+import type { HttpInfo, ServerTelemetry } from '../http/index.js'
 import { createIntake, type Intake } from '../intake/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { timeoutScaleOf } from '../log/index.js'
@@ -65,6 +65,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly etcd?: EtcdSettings
   /** If omitted, there is no gateway port. */
   readonly gateway?: GatewayConfig
+  /** The cluster's name, for people. It is not stored, so a backup that is restored elsewhere does not bring it along. */
+  readonly displayName?: string | undefined
   readonly version: string
   readonly telemetry: ServerTelemetry
   /** Maximum age of the history. Defaults to the replica's. */
@@ -196,7 +198,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     publisher,
     auth,
     originRules,
-    info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
+    info: httpInfo(config),
     metrics: telemetry,
     ...(config.console !== false && { loadConsole: loadConsoleAssets }),
     ...(port !== null && { port }),
@@ -225,6 +227,12 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   const url = urlOf(config, { host: bound.address, port: bound.port })
   return { url, ...(gatewayUrl !== undefined && { gatewayUrl }), unreadyReason: http.unreadyReason }
 }
+
+const httpInfo = ({ version, displayName, advertise }: ServerConfig): HttpInfo => ({
+  version,
+  displayName,
+  ...(advertise !== undefined && { url: advertise }),
+})
 
 /** Loads the credentials of all ports, and divides the connection limit between clients and gateways. */
 async function loadPorts(config: ServerConfig, onClose: OnClose) {

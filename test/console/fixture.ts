@@ -12,6 +12,7 @@ import { ProcessCluster } from '../support/process-cluster.js'
 import { accessibilityFindings, launchBrowser, painted, recordFaults } from './browser.js'
 
 export const MEMBERS = ['n1', 'n2', 'n3'] as const
+export const DISPLAY_NAME = 'prod-eu'
 export const DESKTOP = { width: 1280, height: 800 }
 export const PHONE = { width: 390, height: 844 }
 /** How long to wait for a condition. Generous, for a loaded machine. */
@@ -49,7 +50,7 @@ export class ConsoleFixture {
 
   private constructor(t: Test, page: Page) {
     this.#page = page
-    const flags = ['--jwt-issuer', JWT.issuer, '--jwt-audience', JWT.audience]
+    const flags = ['--jwt-issuer', JWT.issuer, '--jwt-audience', JWT.audience, '--display-name', DISPLAY_NAME]
     this.cluster = new ProcessCluster(t, { flags: () => flags })
     this.cluster.headers = { authorization: `Bearer ${this.adminKey}` }
     const publicKey = this.#issuerKeys.publicKey.export({ type: 'spki', format: 'pem' })

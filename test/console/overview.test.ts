@@ -31,7 +31,17 @@ function clusterOf(changes: readonly Partial<Member>[], rest: Partial<Cluster> =
     (change, at): Member => ({ id: `n${at + 1}`, role: 'follower', appliedIndex: APPLIED, ...shared, ...change }),
   )
   const figures = { term: 1, commitIndex: APPLIED, leases: 0, waiters: 0, version: '1.0.0', format: 4 }
-  return { clusterId: 'c', clusterMs: 0, engine: 'raft', leader: 'n1', members, backup: null, ...figures, ...rest }
+  return {
+    displayName: null,
+    clusterId: 'c',
+    clusterMs: 0,
+    engine: 'raft',
+    leader: 'n1',
+    members,
+    backup: null,
+    ...figures,
+    ...rest,
+  }
 }
 
 const textOf = (cluster: Cluster, activity = IDLE): string =>

@@ -22,6 +22,7 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
     { replicaCount: 3, nameOverride: '', imagePullSecrets: [], resources: { limits: {}, requests: {} } },
     /set image.pullSecrets\n.*set fullnameOverride\n.*set replicas\n.*limits.*cpuLimit\n.*requests.*memoryMiB/,
   ],
+  [{ displayName: 'prod ' }, /displayName/],
   [{ replicas: 0 }, /replicas/],
   [{ resources: { memoryMiB: 511 } }, /memoryMiB/],
   [{ podSecurityContext: { runAsUser: 0 } }, /runAsUser/],
@@ -168,6 +169,14 @@ t.test('long release names that differ only at the end get different names', { s
   const nameOf = async (release: string) =>
     objectOf(await render(REQUIRED_VALUES, { release }), 'StatefulSet').metadata.name
   t.not(await nameOf(`${'x'.repeat(52)}a`), await nameOf(`${'x'.repeat(52)}b`))
+})
+
+t.test('the display name is a variable, which an older image ignores', { skip }, async (t) => {
+  const containerOf = async (values: object): Promise<Fields> =>
+    podTemplateOf(objectOf(await render({ ...REQUIRED_VALUES, ...values }), 'StatefulSet'))!.spec.containers[0]
+  const unnamed = await containerOf({})
+  const env = [...unnamed.env, { name: 'LEASEHOLD_DISPLAY_NAME', value: '2026' }]
+  t.strictSame(await containerOf({ displayName: '2026' }), { ...unnamed, env })
 })
 
 t.test('the heap follows the memory limit', { skip }, async (t) => {

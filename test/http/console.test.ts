@@ -2,11 +2,17 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { clusterProblems, frozenPoolProblems, memberProblems } from '#server/http/observability/problems.js'
+import {
+  clusterProblems,
+  frozenPoolProblems,
+  memberProblems,
+  nameProblems,
+} from '#server/http/observability/problems.js'
 import { ActivityMeter, type ActivitySeries, toSeries } from '#server/intake/activity.js'
 import { loadConsoleAssets } from '#server/member/console-assets.js'
 import t, { type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'
+import { inProcess } from '../support/process.js'
 import { until } from '../support/until.js'
 import { createApiClient } from './support/request.js'
 
@@ -39,6 +45,46 @@ t.test('the files are read once, on demand, and served with validators and a str
   const forwarded = { host: 'localhost:9999', origin: 'http://localhost:9999' }
   t.equal((await get('/console/main.js', forwarded)).statusCode, 200, 'a forwarded port')
   t.equal((await (await start(t)).app.inject('/console/')).statusCode, 404, 'turned off')
+})
+
+t.test('/ redirects a browser to the console, and is an unknown path for everyone else', async (t) => {
+  const { app } = await start(t, { loadConsole: loadConsoleAssets })
+  const accept = 'text/html,application/xhtml+xml,*/*;q=0.8'
+  for (const url of ['/', '/?from=chat']) {
+    const { statusCode, headers } = await app.inject({ url, headers: { accept } })
+    t.strictSame([statusCode, headers.location, headers['cache-control']], [302, 'console/', 'no-store'])
+  }
+  for (const headers of [{}, { accept: '*/*' }, { accept: 'application/json' }, { accept: 'text/html;q=0, */*' }])
+    t.equal((await app.inject({ url: '/', headers })).json().code, 'ROUTE_NOT_FOUND', JSON.stringify(headers))
+  t.equal((await app.inject({ method: 'POST', url: '/', headers: { accept } })).statusCode, 404)
+  t.equal((await app.inject({ url: '/other', headers: { accept } })).statusCode, 404)
+  t.equal((await app.inject({ url: '/', headers: { accept, host: 'other.test' } })).statusCode, 403)
+  t.equal((await (await start(t)).app.inject({ url: '/', headers: { accept } })).statusCode, 404, 'turned off')
+})
+
+t.test("the cluster's name is reported, and so are members that disagree on it", async (t) => {
+  const other = {
+    member: 'm2',
+    displayName: null,
+    series: toSeries(() => new Array<number>(150).fill(0)),
+    problems: [],
+  }
+  const named = await start(t, { info: { version: '0.0.0', displayName: 'prod' }, askPeers: async () => [other] })
+  const get = async ({ app }: Served, path: string) => (await app.inject(`/v1/${path}`)).json()
+  t.equal((await get(named, 'cluster')).displayName, 'prod')
+  t.strictSame((await get(named, 'access/whoami')).cluster, { id: 'c0ffee', displayName: 'prod' })
+  const detail = `The members disagree on the cluster's name: m1 has "prod", m2 has none. Give them the same --display-name.`
+  t.strictSame((await get(named, 'cluster/activity')).problems, [
+    { severity: 'warning', code: 'DISPLAY_NAME_DIFFERS', detail },
+  ])
+  t.strictSame(
+    nameProblems([{ member: 'old' }, { member: 'a', displayName: 'x' }, { member: 'b', displayName: 'x' }]),
+    [],
+  )
+  t.match((await inProcess(['status', '--url', named.url])).out, /^cluster +prod \(c0ffee\)$/m)
+  const unnamed = await start(t)
+  t.equal((await get(unnamed, 'cluster')).displayName, null)
+  t.match((await inProcess(['status', '--url', unnamed.url])).out, /^cluster +c0ffee$/m)
 })
 
 t.test('the bundle is small, self-contained and packaged with its licenses', async (t) => {

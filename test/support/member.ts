@@ -44,7 +44,7 @@ export interface Served {
 /** Listens on a free port of 127.0.0.1. Uses an in-memory replica unless one is given. */
 export async function serve(
   setup: Partial<
-    Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers' | 'askPeers' | 'loadConsole'>
+    Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers' | 'askPeers' | 'loadConsole' | 'info'>
   > = {},
 ): Promise<Served> {
   const telemetry = new RecordingTelemetry()
@@ -55,7 +55,7 @@ export async function serve(
     clock: realClock,
     random: realRandom,
     telemetry,
-    info: { version: '0.0.0' },
+    info: setup.info ?? { version: '0.0.0' },
     limits: { drainMs: 500, graceMs: 100, ...setup.limits },
   })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })

@@ -16,6 +16,8 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
+# The cluster name that the console and `leasehold status` show, such as prod-eu. Changing it restarts the members.
+displayName: ""
 # Name of the StatefulSet and the client Service. The default is derived from the release name.
 fullnameOverride: ""
 # The cluster's DNS suffix. With a wrong one, members cannot find each other.

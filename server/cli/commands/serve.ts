@@ -10,7 +10,14 @@ import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
 import { etcdFlags, toEtcdSettings, validateEtcdSettings } from '../flags/etcd.js'
 import { gatewayFlags, toGatewayConfig, validateGatewaySettings } from '../flags/gateway.js'
-import { lifecycleFlags, logLevelFlag, memberFlags, peerAdvertiseFlag, peerListenFlag } from '../flags/member.js'
+import {
+  displayNameFlag,
+  lifecycleFlags,
+  logLevelFlag,
+  memberFlags,
+  peerAdvertiseFlag,
+  peerListenFlag,
+} from '../flags/member.js'
 import { fileFlag, tlsFlags, toTlsOptions, validateTlsSettings } from '../flags/tls.js'
 import { CliError, command, EXIT, type Io, type Settings } from '../framework/command.js'
 import { deprioritizeCompaction } from '../process/compaction-priority.js'
@@ -58,6 +65,7 @@ const flags = {
     env: 'LEASEHOLD_CLUSTER',
     help: 'names and peer addresses of all members; a new cluster bootstraps once all of them are reachable',
   },
+  'display-name': displayNameFlag,
   ...lifecycleFlags,
   'election-timeout': {
     type: 'string',
@@ -224,6 +232,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       mayBootstrap: settings.bootstrap !== 'never',
       autoReplace: settings['auto-replace'],
       console: !settings['no-console'],
+      displayName: settings['display-name'],
       version: version(),
       telemetry,
       fatal,

@@ -20,7 +20,7 @@ export const status = command({
     const { body } = response
     const summary = [
       ['ready', ready.status === 200 ? 'yes' : 'no'],
-      ['cluster', body.clusterId],
+      ['cluster', body.displayName ? `${body.displayName} (${body.clusterId})` : body.clusterId],
       ['leader', body.leader ?? 'none'],
       ['term', String(body.term)],
       ['commit index', String(body.commitIndex)],

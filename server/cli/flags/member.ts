@@ -34,6 +34,15 @@ export const peerAdvertiseFlag = {
   help: 'address at which other members reach this one, if there is no --cluster (default: the --peer-listen address)',
 } as const
 
+export const displayNameFlag = {
+  type: 'string',
+  format: 'displayName',
+  value: 'NAME',
+  // Version 0.3.0 ignores this variable. It would reject LEASEHOLD_CLUSTER_NAME as a misspelling, and fail to start.
+  env: 'LEASEHOLD_DISPLAY_NAME',
+  help: 'cluster name that the console and "leasehold status" show, such as prod-eu; set the same on every member',
+} as const
+
 /** Flags that control how a server joins its cluster, and how it treats members that were wiped. */
 export const lifecycleFlags = {
   bootstrap: {

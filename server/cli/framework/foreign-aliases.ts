@@ -49,6 +49,7 @@ export const FOREIGN_FLAGS: Readonly<Record<string, readonly string[]>> = {
   server: ['url'],
   host: ['url'],
   addr: ['url'],
+  'cluster-name': ['display-name'],
   n: ['tail', 'limit', 'count'],
   A: ['all'],
   f: ['config'],

@@ -124,8 +124,8 @@ function normalizeDashes(argv: readonly string[], flags: Flags): string[] {
 
 function suggestFlags({ flags }: Command, name: string): readonly string[] {
   const aliases = Object.hasOwn(FOREIGN_FLAGS, name) ? FOREIGN_FLAGS[name]! : []
-  const near = nearest(name, Object.keys(flags))
-  const names = near.length > 0 ? near : aliases.filter((other) => Object.hasOwn(flags, other))
+  const known = aliases.filter((other) => Object.hasOwn(flags, other))
+  const names = known.length > 0 ? known : nearest(name, Object.keys(flags))
   return names.map((other) => `--${other}`)
 }
 

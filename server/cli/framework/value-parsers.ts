@@ -152,6 +152,14 @@ const electionTimeout: Check = (text) => {
   if (ms < min || ms > max) throw new Error(`expects a duration from ${min}ms to ${max / 1_000}s, got "${text}"`)
 }
 
+/** The chart's schema has the same pattern. */
+const displayName: Check = (text) => {
+  if (!/^[A-Za-z0-9]([A-Za-z0-9 ._:/-]{0,61}[A-Za-z0-9])?$/.test(text))
+    throw new Error(
+      `expects up to 63 ASCII letters, digits, spaces and ._:/- that start and end with a letter or digit, got ${JSON.stringify(text)}`,
+    )
+}
+
 /** Parses a list such as `w1,w2`. Throws ProtocolError. */
 export const parseWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
 
@@ -170,6 +178,7 @@ const TEXT_FORMATS = {
   cluster: parseCluster,
   prefix: (text) => checkPrefix(text, 'it'),
   duration: (text) => parseDuration(text),
+  displayName,
   electionTimeout,
   etcdTimeout: (text) => checkInteger(parseDuration(text), 'the duration in ms', 600, 10_000),
   moment: (text) => parseTime(text),

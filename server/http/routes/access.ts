@@ -256,7 +256,9 @@ function introspectionRoutes(app: App, context: Context): void {
       const rules = rights.roles.flatMap((role) => role.rules)
       const key = proof?.key === undefined ? null : context.replica.state.access.key(proof.key)
       const credential = { by: proof?.by ?? null, keyId: proof?.key ?? null, ...expiryBody(key) }
-      return sendOk(request, reply, { access: on ? 'on' : 'off', principal, ...credential, groups, roles, rules })
+      const cluster = { id: context.replica.status.clusterId, displayName: context.displayName }
+      const access = on ? 'on' : 'off'
+      return sendOk(request, reply, { access, principal, ...credential, groups, roles, rules, cluster })
     },
   )
   app.get(

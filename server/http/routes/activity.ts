@@ -6,7 +6,13 @@ import { LIMITS } from '@leasehold/protocol'
 import { ACTIVITY, type ActivitySeries, toSeries } from '../../intake/index.js'
 import type { GaugeName } from '../../ports/index.js'
 import type { App, Context } from '../context.js'
-import { clusterProblems, frozenPoolProblems, memberProblems, type Problem } from '../observability/problems.js'
+import {
+  clusterProblems,
+  frozenPoolProblems,
+  memberProblems,
+  nameProblems,
+  type Problem,
+} from '../observability/problems.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { Activity } from '../schemas/activity.js'
 import { NoQuery, responses } from '../schemas/common.js'
@@ -21,6 +27,8 @@ export interface ActivityWindow {
 
 export interface MemberActivity {
   readonly member: string
+  /** Absent if the member's version has no display names. */
+  readonly displayName?: string | null
   readonly series: ActivitySeries
   readonly problems: readonly Problem[]
 }
@@ -76,7 +84,11 @@ async function collect(context: Context, askPeers: AskPeers, window: ActivityWin
     stepMs: ACTIVITY.stepMs,
     endAt: new Date(window.endMs).toISOString(),
     series: toSeries((kind) => own.series[kind].map((_, at) => total(all.map(({ series }) => series[kind][at]!)))),
-    problems: [...all.flatMap(({ problems }) => problems), ...clusterProblems(gaugesOf(context), backupAgeMs)],
+    problems: [
+      ...all.flatMap(({ problems }) => problems),
+      ...clusterProblems(gaugesOf(context), backupAgeMs),
+      ...nameProblems(all),
+    ],
     frozenPools: pools.filter(({ frozen }) => frozen).map(({ name }) => name),
   }
 }
@@ -89,7 +101,7 @@ function memberActivity(context: Context, { endMs, nowMs }: ActivityWindow): Mem
   activity.flush(wallMs)
   const unready = checkReadiness(context, true)?.detail ?? null
   const problems = memberProblems(member, unready, gaugesOf(context), wallMs)
-  return { member, series: activity.series(endMs + skewMs), problems }
+  return { member, displayName: context.displayName, series: activity.series(endMs + skewMs), problems }
 }
 
 const gaugesOf =

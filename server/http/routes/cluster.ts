@@ -193,11 +193,11 @@ async function forward(
 
 function clusterBody(context: Context) {
   const { clusterId, leader, term, commitIndex, clusterMs, format, leases, waiters, etcd } = context.replica.status
-  const { version } = context
+  const { version, displayName } = context
   const members = membersBody(context)
   const engine = etcd === undefined ? ({ engine: 'raft' } as const) : ({ engine: 'etcd', etcd } as const)
   const data = { format, backup: lastBackup(context), ...engine }
-  return { clusterId, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
+  return { clusterId, displayName, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
 }
 
 function membersBody(context: Context): Body<'Member'>[] {

@@ -54,25 +54,36 @@ export function consoleRoutes(app: App, load: LoadConsole): void {
     if (asset === undefined) throw new ProtocolError('ROUTE_NOT_FOUND', 'the console has no such file: open /console/')
     return sendAsset(request, reply, asset)
   }
-  // Relative, so that it works behind a proxy with another address or a path prefix.
-  app.get('/console', options, (_request, reply) => reply.redirect('console/', 302))
+  app.get('/console', options, redirectToConsole)
   app.get('/console/', options, (request, reply) => serve(request, reply, 'index.html'))
   app.get('/console/:file', options, (request, reply) =>
     serve(request, reply, (request.params as { file: string }).file),
   )
 }
 
+/** `/` is not a route, so that every other request for it gets the same response as for any unknown path. */
+export function isBrowserAtRoot({ method, url, headers, ws }: FastifyRequest): boolean {
+  const isRoot = url === '/' || url.startsWith('/?')
+  return isRoot && (method === 'GET' || method === 'HEAD') && !ws && accepts(headers.accept, 'text/html')
+}
+
+/** The location is relative, so that it works behind a proxy with another address or a path prefix. */
+export const redirectToConsole = (_request: FastifyRequest, reply: FastifyReply): FastifyReply =>
+  reply.redirect('console/', 302)
+
 function sendAsset({ headers }: FastifyRequest, reply: FastifyReply, asset: ConsoleAsset): FastifyReply {
   reply.headers({ ...HEADERS, etag: asset.etag })
   if (headers['if-none-match']?.includes(asset.etag.slice('W/'.length))) return reply.code(304).send()
   reply.type(asset.type)
-  if (!acceptsGzip(headers['accept-encoding'])) return reply.send(asset.plain)
+  if (!accepts(headers['accept-encoding'], 'gzip')) return reply.send(asset.plain)
   return reply.header('content-encoding', 'gzip').send(asset.gzipped)
 }
 
-function acceptsGzip(header = ''): boolean {
-  return header.split(',').some((part) => {
-    const [coding, weight = 'q=1'] = part.split(';').map((text) => text.trim().toLowerCase())
-    return coding === 'gzip' && Number(weight.slice('q='.length)) > 0
+/** Whether an Accept or Accept-Encoding header lists `wanted` itself, with a weight above zero. */
+function accepts(header: string | undefined, wanted: string): boolean {
+  return (header ?? '').split(',').some((part) => {
+    const [value, ...parameters] = part.split(';').map((text) => text.trim().toLowerCase())
+    const weight = parameters.find((parameter) => parameter.startsWith('q=')) ?? 'q=1'
+    return value === wanted && Number(weight.slice('q='.length)) > 0
   })
 }

@@ -1,7 +1,7 @@
 /** Schemas for API keys and roles. */
 import { LIMITS, VERBS } from '@leasehold/protocol'
 import { Type } from './builder.js'
-import { Exact, Name, Nullable } from './common.js'
+import { ClusterId, DisplayName, Exact, Name, Nullable } from './common.js'
 
 const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })
 const Principal = Type.String({
@@ -84,6 +84,7 @@ export const WhoAmI = Type.Object({
   groups: Type.Array(Type.String(), { description: 'The groups in the JWT, as roles name them' }),
   roles: Type.Array(Name),
   rules: Rules,
+  cluster: Type.Object({ id: ClusterId, displayName: DisplayName }, { description: 'The cluster that responded' }),
 })
 export const CheckQuery = Exact({
   principal: Principal,

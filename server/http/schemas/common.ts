@@ -245,8 +245,13 @@ export const BackupRecordBody = Exact({
   takenAtMs: Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description: 'Unix time of the backup' }),
 })
 export const BackupRecorded = Type.Object({})
+export const DisplayName = Nullable(
+  Type.String({ description: "The cluster's name, from the responding member's --display-name; null if it has none" }),
+)
+
 export const Cluster = Type.Object({
   clusterId: ClusterId,
+  displayName: DisplayName,
   leader: Nullable(Type.String({ description: 'Member ID of the leader; null if none is known' })),
   term: Count('Current term; it increases with each new leader'),
   commitIndex: Count('Index of the last committed log entry'),

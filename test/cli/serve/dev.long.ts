@@ -20,7 +20,7 @@ function lives(pid: number): boolean {
 t.test('dev runs a cluster of three, does not restart a dead member, and stops all on Ctrl-C', async (t) => {
   const data = join(scratch(t), 'dev')
   const port = await firstPort()
-  const dev = startLeasehold(['dev', '--data', data, '--port', String(port)])
+  const dev = startLeasehold(['dev', '--data', data, '--port', String(port), '--display-name', 'laptop'])
   t.teardown(() => dev.child.kill('SIGKILL'))
   await dev.waitForOutput('all members serve')
   t.match(dev.out(), /^n1 \| .* info {2}serving {2}url=http/m, 'each log line begins with its member')
@@ -31,6 +31,8 @@ t.test('dev runs a cluster of three, does not restart a dead member, and stops a
   const [, again] = await dev.waitForOutput(/n2 ended by SIGKILL\n.*start it again with: leasehold (serve .*)\n/)
   const granted = await leasehold(['lease', 'acquire', 'a', '--url', `http://127.0.0.1:${port}`])
   t.equal(granted.code, 0, granted.err)
+  const named = await leasehold(['status', '--url', `http://127.0.0.1:${port}`])
+  t.match(named.out, /^cluster +laptop \(\w+\)$/m)
   const second = startLeasehold(again!.split(' '))
   t.teardown(() => second.child.kill('SIGKILL'))
   await second.waitForOutput('"event":"serving"')

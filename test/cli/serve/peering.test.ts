@@ -76,6 +76,12 @@ t.test('dev needs ports for all of its members', async (t) => {
   t.match(problems(['--members', '6', '--port', '0'], {}, dev), [/--members expects/, /--port expects/])
 })
 
+t.test('--display-name is short and plain', async (t) => {
+  for (const name of ['a', 'Prod EU/1.a_b:c-d', 'x'.repeat(63)]) t.strictSame(problems(['--display-name', name]), [])
+  for (const name of [' prod', 'prod ', 'x'.repeat(64), 'a\nb', 'a\u202eb', '<b>'])
+    t.match(problems(['--display-name', name]).join(), /^--display-name expects up to 63 ASCII letters/)
+})
+
 t.test('--election-timeout is from 150 ms to 2 s', async (t) => {
   for (const value of ['150ms', '2s']) t.strictSame(problems(['--election-timeout', value]), [])
   for (const value of ['149ms', '2001ms'])

@@ -1,9 +1,14 @@
 /** The frame around the views: sign-in, routing, dialogs, hidden tabs, and outages of the member that serves the page. */
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
+import { loadConsoleAssets } from '#server/member/console-assets.js'
+import { serve } from '../../support/member.js'
 import { painted } from '../browser.js'
-import { type ConsoleFixture, MEMBERS, pollNow, signIn } from '../fixture.js'
+import { type ConsoleFixture, DISPLAY_NAME, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
 const QUIET_MS = 3_500
@@ -110,6 +115,114 @@ export async function navigation(t: Test, fixture: ConsoleFixture): Promise<void
   const untilMs = performance.now() + LISTED_WITHIN_MS
   while ((await page.evaluate(sent)) === 0 && performance.now() < untilMs) await sleep(20)
   t.not(await page.evaluate(sent), 0, 'and resumes when it is shown')
+}
+
+export async function timeZone(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const lease = await fixture.client.acquire('frame/zone', { ttl: '1m' })
+  const browser = (await fixture.open('#/pools')).context().browser()!
+  const page = await browser.newPage({ timezoneId: 'Asia/Kolkata' })
+  t.teardown(() => page.close())
+  await page.goto(`${fixture.url}/console/#/leases?name=frame%2Fzone`)
+  await signIn(page, fixture.adminKey)
+  const time = page.locator('table time').first()
+  const atMs = Date.parse((await time.getAttribute('datetime'))!)
+  const clock = (offsetMs: number): string => new Date(atMs + offsetMs).toISOString().slice(11, 19)
+  t.match(await time.innerText(), new RegExp(`${clock(19_800_000)}\\S* UTC\\+5:30$`))
+  await page.getByText(/^Times in Asia/).waitFor()
+  await page.getByRole('button', { name: 'UTC', exact: true }).click()
+  await page.getByText('Times in UTC').waitFor()
+  t.match(await time.innerText(), new RegExp(`${clock(0)}\\S* UTC$`))
+  t.notMatch(await page.content(), /UTC\+/, 'no text or tooltip keeps the other zone')
+  await page.reload()
+  t.match(await time.innerText(), / UTC$/, 'the choice is remembered')
+  await lease.release()
+}
+
+export async function filters(t: Test, fixture: ConsoleFixture): Promise<void> {
+  await fixture.client.setQuota('frame/api', { bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: true })
+  const page = await fixture.open('#/quotas?unknown=kept')
+  const hash = (): string => new URL(page.url()).hash
+  const section = (name: string): Locator => page.getByRole('navigation').getByRole('link', { name })
+  const search = page.getByLabel('Search by prefix')
+  await search.fill('  frame/\u00a0')
+  await page.waitForURL(/prefix/)
+  const filtered = '#/quotas?unknown=kept&prefix=frame%2F'
+  t.equal(hash(), filtered, 'pasted spaces are trimmed')
+  const openDetail = async (): Promise<void> => {
+    await page.getByRole('link', { name: 'frame/api' }).first().click()
+    await page.getByRole('heading', { name: 'frame/api' }).waitFor()
+  }
+  const ways = {
+    breadcrumb: () => page.getByRole('link', { name: '← Quotas' }).click(),
+    Back: () => page.goBack(),
+    'the navigation bar, after a reload and another view': async () => {
+      await page.reload()
+      await section('Pools').click()
+      await page.getByRole('heading', { name: 'Pools', level: 1 }).waitFor()
+      await section('Quotas').click()
+    },
+  }
+  for (const [way, goBack] of Object.entries(ways)) {
+    await openDetail()
+    await goBack()
+    await page.getByRole('heading', { name: 'Quotas', level: 1 }).waitFor()
+    await painted(page)
+    t.strictSame([hash(), await search.inputValue()], [filtered, 'frame/'], way)
+  }
+
+  await openDetail()
+  const key = page.getByRole('searchbox', { name: 'Key' })
+  await Promise.all([page.waitForRequest(/\/keys\/a%20b($|\?)/), key.fill(' a b ')])
+  await page.getByText('put it in double quotes').waitFor()
+  await Promise.all([page.waitForRequest(/\/keys\/%20a%20b%20($|\?)/), key.fill('" a b "')])
+  await page.reload()
+  await key.waitFor()
+  await painted(page)
+  t.equal(await key.inputValue(), '" a b "', 'a link keeps the spaces of a key')
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await signInForm(page).waitFor()
+  t.equal(await storedIn(page, 'sessionStorage'), '{}', 'signing out forgets the filters')
+  await fixture.api('DELETE', 'quotas/frame%2Fapi')
+}
+
+export async function clusterName(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const shown = async (page: Page): Promise<string[]> => {
+    await painted(page)
+    return [await page.locator('header .cluster-name').innerText(), await page.title()]
+  }
+  const page = await fixture.open('#/leases?name=a', { role: [{ prefix: 'a', verbs: ['lease:read'] }] })
+  t.strictSame(await shown(page), [DISPLAY_NAME, `${DISPLAY_NAME} · a · Leases · Leasehold`], 'without cluster:read')
+  await page.getByRole('button', { name: 'Sign out' }).click()
+  await signInForm(page).waitFor()
+  await painted(page)
+  t.equal(await page.title(), `${new URL(fixture.url).host} · Sign in · Leasehold`)
+  t.notMatch(await page.content(), DISPLAY_NAME, 'the sign-in page does not show it')
+
+  const unnamed = await serve({ loadConsole: loadConsoleAssets })
+  t.teardown(() => unnamed.close())
+  const other = await fixture.open('#/pools', { url: unnamed.url, inNewTab: true })
+  t.strictSame(await shown(other), ['c0ffee', 'c0ffee · Pools · Leasehold'], 'without a name')
+}
+
+export async function root(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const proxy = createServer((incoming, outgoing) => {
+    const { url = '', method, headers } = incoming
+    if (!url.startsWith('/raw/')) return void outgoing.writeHead(404).end()
+    const forwarded = request(fixture.url + url.slice('/raw'.length), { method, headers }, (response) =>
+      response.pipe(outgoing.writeHead(response.statusCode!, response.headers)),
+    )
+    incoming.pipe(forwarded.on('error', () => outgoing.destroy()))
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => proxy.close().closeAllConnections())
+  const page = await (await fixture.open('#/pools')).context().newPage()
+  for (const base of [fixture.url, `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/raw`]) {
+    await page.goto(`${base}/#/pools`)
+    await signIn(page, ` ${fixture.adminKey} `)
+    await page.getByRole('heading', { name: 'Pools', level: 1 }).waitFor()
+    t.equal(page.url(), `${base}/console/#/pools`)
+    t.equal((await fetch(`${base}/`)).status, 401, 'a program is not redirected')
+  }
 }
 
 export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {

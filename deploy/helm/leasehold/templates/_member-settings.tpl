@@ -129,6 +129,11 @@ before the kernel kills it. The rest is for Node's young generation (192 MiB), L
 {{- define "leasehold.settingEnv" -}}
 - name: NODE_OPTIONS
   value: --max-old-space-size={{ div (mul (sub (int .Values.resources.memoryMiB) 384) 4) 5 }}
+{{- /* Not a flag, because an older image ignores this variable but rejects an unknown flag. */}}
+{{- with .Values.displayName }}
+- name: LEASEHOLD_DISPLAY_NAME
+  value: {{ quote . }}
+{{- end }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}

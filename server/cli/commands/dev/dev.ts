@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { styleText } from 'node:util'
 import { HttpClient } from '../../api/http-client.js'
-import { logLevelFlag } from '../../flags/member.js'
+import { displayNameFlag, logLevelFlag } from '../../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { NODE_FLAGS } from '../../process/node-flags.js'
 import { EtcdProcess, prepareEtcd } from './etcd-process.js'
@@ -66,6 +66,7 @@ export const dev = command({
     },
     demo: { type: 'boolean', help: 'run a sample workload of leases, quotas and pools, to watch in the console' },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
+    'display-name': { ...displayNameFlag, help: 'cluster name that the console and "leasehold status" show' },
     'log-level': {
       type: 'string',
       choices: logLevelFlag.choices,
@@ -102,7 +103,7 @@ export const dev = command({
     if (settings.prepare) return
     // At the info level, members would log the demo's throttled requests.
     const logLevel = settings['log-level'] ?? (settings.demo ? 'warn' : logLevelFlag.default)
-    const options = { members, port, data, secrets, logLevel }
+    const options = { members, port, data, secrets, logLevel, displayName: settings['display-name'] }
     const etcd = settings.etcd ? planEtcd(options) : null
     if (etcd !== null) prepareEtcd(etcd)
     return new DevCluster(planMembers(options, etcd), secrets, io).run(etcd?.nodes ?? [], settings.demo === true)

@@ -29,6 +29,7 @@ export interface DevOptions {
   readonly port: number
   readonly data: string
   readonly logLevel: string
+  readonly displayName?: string | undefined
   /** If absent, TLS is off and the authentication setting is left unchanged. */
   readonly secrets?: SecretFiles | undefined
 }
@@ -116,7 +117,8 @@ export function planMembers(options: DevOptions, etcd: PlannedEtcd | null): read
   return members.map(({ name, address, peerAddress }) => {
     const data = join(etcd?.folder ?? options.data, name)
     const settings = { name, data, listen: address, ...(etcd === null && { cluster }), 'log-level': options.logLevel }
-    const all = { ...settings, ...(options.secrets && secureFlags(options.secrets)), 'log-format': 'json' }
+    const named = options.displayName !== undefined && { 'display-name': options.displayName }
+    const all = { ...settings, ...named, ...(options.secrets && secureFlags(options.secrets)), 'log-format': 'json' }
     const flags = [...toArgs(all), ...(etcd === null ? [] : etcdArgs(etcd, options.secrets))]
     return { name, url: `${options.secrets ? 'https' : 'http'}://${address}`, peerAddress, args: ['serve', ...flags] }
   })
