@@ -12,7 +12,7 @@ import { sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { type AcquireArgs, type AcquireDeps, acquire, checkAcquire } from './acquire.js'
-import type { Lease } from './lease.js'
+import { Lease } from './lease.js'
 import { LeaseGroup } from './lease-group.js'
 import { untilGranted } from './unlimited-wait.js'
 
@@ -96,7 +96,8 @@ async function acquireInOrder(
   void keepRenewed(deps, held, args.ttlMs, signal)
   try {
     for (const entry of names) {
-      const lost = leases.at(-1)?.lostSignal()
+      const last = leases.at(-1)
+      const lost = last && Lease.grantOf(last).lossSignal()
       lost?.throwIfAborted()
       listeners.push(onAbort(lost, () => stop.abort(lost!.reason)))
       const waitMs = Math.max(0, Math.ceil(waitEndMs - deps.clocks.monotonicMs()))

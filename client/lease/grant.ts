@@ -10,7 +10,7 @@ import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
 import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
-import { type Context, currentContext } from '../util/context.js'
+import { type Context, contextOfShared, NO_CONTEXT } from '../util/context.js'
 import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
 
 /** Shared by all grants of a client. */
@@ -72,8 +72,10 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   #ended: LossReason | null = null
   #lost: LeaseLostError | null = null
   #loss: AbortController | null = null
-  /** The holder's async context, for the loss signal and the final event. Null until either needs it. */
+  /** The acquirer's async context, for the final event. Null if the channel had no subscriber. */
   context: Context | null = null
+  /** The async context in which the loss signal aborts. Null until the application has the signal. */
+  #lossContext: Context | null = null
   /** The generation of the connection on which the cluster last confirmed the grant. */
   connection = 0
   /** The cluster has confirmed the end, so there is nothing to release. */
@@ -160,7 +162,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#deps.onGrantEnded(this)
     this.renewal?.abandon()
     this.renewal = null
-    if (this.#loss !== null) this.context!.runInAsyncScope(() => this.#loss!.abort(this.lost))
+    if (this.#loss !== null) (this.#lossContext ?? NO_CONTEXT).runInAsyncScope(() => this.#loss!.abort(this.lost))
   }
 
   /** Ends the grant because the cluster reported its end. */
@@ -173,13 +175,18 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   lossSignal(): AbortSignal {
     if (this.#loss === null) {
       this.#loss = new AbortController()
-      this.context ??= currentContext()
       if (this.remainingMs() > 0) {
         this.#arm()
         this.#deps.onGrantWatched(this)
       } else this.#loss.abort(this.lost)
     }
     return this.#loss.signal
+  }
+
+  /** `lossSignal` for the application, which adds listeners of its own. */
+  sharedLossSignal(): AbortSignal {
+    this.#lossContext = contextOfShared(this.#lossContext)
+    return this.lossSignal()
   }
 
   /** A live copy with the same validity, for when a transfer fails and the cluster keeps the grant. */

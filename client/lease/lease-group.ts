@@ -4,6 +4,7 @@ import { type Duration, durationMs } from '@leasehold/protocol/core'
 import { checked } from '../errors.js'
 import type { RunOptions, WaitOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
+import { type Context, contextOfShared } from '../util/context.js'
 import { Lease, type LeaseDeps, parseRun } from './lease.js'
 import { runWork, throwIfLost } from './with-lease.js'
 
@@ -26,6 +27,7 @@ export class LeaseGroup implements AsyncDisposable {
   readonly leases: readonly Lease[]
   readonly #deps: LeaseDeps
   #loss: AbortController | null = null
+  #lossContext: Context | null = null
 
   /** Internal. Use `acquireAll()`. */
   constructor(deps: LeaseDeps, leases: readonly Lease[]) {
@@ -59,13 +61,14 @@ export class LeaseGroup implements AsyncDisposable {
 
   /** Returns a signal that aborts when the first lease ends. See {@link Lease.lostSignal}. */
   lostSignal(): AbortSignal {
+    this.#lossContext = contextOfShared(this.#lossContext)
     if (this.#loss !== null) return this.#loss.signal
     const loss = new AbortController()
     this.#loss = loss
     for (const lease of this.leases) {
-      const signal = lease.lostSignal()
+      const signal = Lease.grantOf(lease).lossSignal()
       if (signal.aborted) loss.abort(signal.reason)
-      else onAbort(signal, () => loss.abort(signal.reason))
+      else onAbort(signal, () => this.#lossContext!.runInAsyncScope(() => loss.abort(signal.reason)))
     }
     return loss.signal
   }

@@ -224,7 +224,7 @@ export class Lease implements AsyncDisposable {
    * ```
    */
   lostSignal(): AbortSignal {
-    return this.#grant.lossSignal()
+    return this.#grant.sharedLossSignal()
   }
 
   /**
@@ -268,10 +268,9 @@ export class Lease implements AsyncDisposable {
     const renewForMs = parseRun(this.#deps, work, options)
     const hold = this.hold()
     const grant = this.#grant
-    const lost = this.lostSignal()
-    const unsubscribe = onAbort(lost, () => warnIfExpired(this.#deps, grant))
+    const unsubscribe = onAbort(grant.lossSignal(), () => warnIfExpired(this.#deps, grant))
     try {
-      if (renewForMs === null) return await work(lost)
+      if (renewForMs === null) return await work(this.lostSignal())
       const result = await runWork(this.#deps, [grant], { renewForMs }, work)
       throwIfLost([grant])
       return result
@@ -378,7 +377,7 @@ export class Lease implements AsyncDisposable {
     if (drainMs > LIMITS.handoverDrainMsMax)
       throw invalidArgument(`drain must be at most ${LIMITS.handoverDrainMsMax} ms`)
     if (to !== undefined) checked(() => checkName(to, 'to'))
-    const drained = await this.#drain.close(drainMs, [this.lostSignal(), options.signal])
+    const drained = await this.#drain.close(drainMs, [this.#grant.lossSignal(), options.signal])
     if (options.signal?.aborted) {
       this.#drain.reopen()
       throw abortedError(options.signal, 'no')

@@ -2,6 +2,7 @@
 
 import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
+import { currentContext } from '../util/context.js'
 import type { ActiveWork } from './active-work.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
 import type { Grant } from './grant.js'
@@ -31,6 +32,7 @@ export async function runWork<T>(
   work: (signal: AbortSignal) => Promise<T> | T,
 ): Promise<T> {
   const stop = new AbortController()
+  const context = currentContext()
   const cleanups: (() => void)[] = []
   /** The reasons that come from the leases, not from the caller. */
   const losses = new Set<unknown>()
@@ -45,7 +47,7 @@ export async function runWork<T>(
     }
     const lost = grant.lossSignal()
     if (lost.aborted) lose(lost.reason)
-    cleanups.push(onAbort(lost, ended))
+    cleanups.push(onAbort(lost, () => context.runInAsyncScope(ended)))
     deps.activeWork.enter(grant.info.token)
     cleanups.push(() => deps.activeWork.leave(grant.info.token))
     if (renewForMs === null) continue
@@ -53,7 +55,7 @@ export async function runWork<T>(
     cleanups.push(() => renewal.stop())
   }
   if (caller?.aborted) stop.abort(caller.reason)
-  cleanups.push(onAbort(caller, () => stop.abort(caller!.reason)))
+  cleanups.push(onAbort(caller, () => context.runInAsyncScope(() => stop.abort(caller!.reason))))
   try {
     return await work(stop.signal)
   } catch (error) {

@@ -10,7 +10,7 @@ const retained = new WeakMap<object, AbortController>()
 /** Holds nothing strongly, because a listener of the caller's signal may refer to the result. */
 const links = new FinalizationRegistry<WeakRef<() => void>>((stop) => stop.deref()?.())
 
-/** Aborts `controller` when `caller` aborts, without keeping it from being collected. */
+/** Aborts `controller` in no async context when `caller` aborts, without keeping it from being collected. */
 export function followAbort(caller: AbortSignal, controller: AbortController): void {
   if (caller.aborted) controller.abort(caller.reason)
   const target = new WeakRef(controller)

@@ -287,16 +287,16 @@ export async function runAttempt<T>(
 ): Promise<T> {
   const limited = limitMs !== Number.POSITIVE_INFINITY
   if (!limited && caller === undefined) return run()
+  const context = currentContext()
   let abort!: (reason: unknown) => void
   const aborted = new Promise<never>((_, reject) => {
     abort = (reason) => {
       reject(reason)
-      controller.abort(reason)
+      context.runInAsyncScope(() => controller.abort(reason))
     }
   })
   const timeOut = () => abort(new DOMException(`no result within ${Math.ceil(limitMs)} ms`, 'TimeoutError'))
-  const context = limited ? currentContext() : null
-  const timer = context && clocks.after(limitMs, () => context.runInAsyncScope(timeOut))
+  const timer = limited ? clocks.after(limitMs, timeOut) : null
   timer?.hold(true)
   const stopListening = onAbort(caller, () => abort(caller!.reason))
   try {

@@ -110,7 +110,7 @@ export class PoolWorker implements AsyncDisposable {
    * pool is deleted. Its reason is the `LeaseLostError`.
    */
   lostSignal(): AbortSignal {
-    return this.#grant.lossSignal()
+    return this.#grant.sharedLossSignal()
   }
 
   /**

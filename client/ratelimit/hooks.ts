@@ -2,6 +2,7 @@
  * Rate-limit adapters: a Fastify hook, and middleware for Express, Connect and node:http. A decision can be
  * asynchronous, so neither touches a response that was sent or closed in the meantime.
  */
+import { currentContext } from '../util/context.js'
 import {
   checkOptions,
   decide,
@@ -158,9 +159,11 @@ function disconnectSignal(response: ResponseEvents | undefined): AbortSignal {
 
 /** Calls `then` once: with the status when the whole response has been sent, or without if its connection closes. */
 function onceEnded(response: ResponseEvents | undefined, then: (status?: number) => void): void {
+  // Another request can end this response, as in a long poll or on a pipelined connection.
+  const context = currentContext()
   let ended = false
   const end = (status?: number) => {
-    if (!ended) then(status)
+    if (!ended) context.runInAsyncScope(() => then(status))
     ended = true
   }
   if (response?.once === undefined || isClosed(response)) end()

@@ -1,5 +1,7 @@
 /** Simulated time and its task scheduler. */
 
+import { NO_CONTEXT } from '../util/context.js'
+
 interface Task {
   readonly run: () => void
   readonly order: number
@@ -57,7 +59,7 @@ export class TestTime {
     await this.settle()
     for (let task = this.#take(endMs); task !== null; task = this.#take(endMs)) {
       this.#nowMs = Math.max(this.#nowMs, task.dueMs)
-      task.run()
+      NO_CONTEXT.runInAsyncScope(task.run)
       await this.settle()
     }
     this.#nowMs = endMs
@@ -80,7 +82,7 @@ export class TestTime {
       const task = this.#take(endMs)
       if (task === null) throw new Error(`not settled after ${limitMs} ms of simulated time`)
       this.#nowMs = Math.max(this.#nowMs, task.dueMs)
-      task.run()
+      NO_CONTEXT.runInAsyncScope(task.run)
       await this.settle()
     }
     return promise

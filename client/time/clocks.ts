@@ -3,7 +3,7 @@
  * timer by itself, and a timer keeps the process alive only on request.
  */
 import { uptime } from 'node:os'
-import { NO_CONTEXT } from '../util/context.js'
+import { ROOT_CONTEXT } from '../util/context.js'
 import {
   CALIBRATION_MS,
   type Calibration,
@@ -58,7 +58,7 @@ export const systemClocks: Clocks = {
   uptimeMs: readUptimeMs,
   after(delayMs, task) {
     const ms = Math.min(Math.max(0, Math.ceil(delayMs)), TIMER_MS_MAX)
-    const timer = NO_CONTEXT.runInAsyncScope(() => setTimeout(task, ms))
+    const timer = ROOT_CONTEXT.runInAsyncScope(() => setTimeout(task, ms))
     timer.unref()
     return {
       cancel: () => clearTimeout(timer),
@@ -69,10 +69,10 @@ export const systemClocks: Clocks = {
     }
   },
   next(task) {
-    NO_CONTEXT.runInAsyncScope(() => queueMicrotask(task))
+    ROOT_CONTEXT.runInAsyncScope(() => queueMicrotask(task))
   },
   soon(task) {
-    NO_CONTEXT.runInAsyncScope(() => setImmediate(task))
+    ROOT_CONTEXT.runInAsyncScope(() => setImmediate(task))
   },
 }
 

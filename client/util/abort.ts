@@ -1,7 +1,11 @@
 /**
  * Shares one `abort` listener among all waiters on a signal, and removes it with the last of them. A listener for each
  * would be slow, because EventTarget scans its list on every add and remove, and Node warns at the eleventh.
+ *
+ * The callbacks run in no async context, because whoever aborts a signal may be unrelated to those who wait on it.
  */
+
+import { NO_CONTEXT } from './context.js'
 
 const noop = () => {}
 
@@ -31,7 +35,7 @@ class AbortListeners {
     for (const task of [...this.#tasks]) {
       if (!this.#tasks.has(task)) continue
       this.#remove(task)
-      task.run()
+      NO_CONTEXT.runInAsyncScope(task.run)
     }
   }
 }

@@ -12,9 +12,20 @@ export interface Context {
 
 export const currentContext = (): Context => new AsyncResource('leasehold')
 
-/** The context of work that belongs to no caller. */
-export const NO_CONTEXT = currentContext()
+/** Has no stores. Only for the library's own code, such as starting a timer: see `NO_CONTEXT`. */
+export const ROOT_CONTEXT = currentContext()
 
 // This module may be loaded during a request, and Node has no API that leaves every store. It keeps them in these slots.
-for (const slot of Object.getOwnPropertySymbols(NO_CONTEXT))
-  if (/^(kResourceStore|context_frame)$/.test(slot.description ?? '')) Reflect.set(NO_CONTEXT, slot, undefined)
+for (const slot of Object.getOwnPropertySymbols(ROOT_CONTEXT))
+  if (/^(kResourceStore|context_frame)$/.test(slot.description ?? '')) Reflect.set(ROOT_CONTEXT, slot, undefined)
+
+/**
+ * The context of work that belongs to no caller. Each task gets a new one, because before Node 24, a listener that
+ * calls `run()` or `enterWith()` writes its store into the context that it runs in.
+ */
+export const NO_CONTEXT: Context = {
+  runInAsyncScope: (task) => ROOT_CONTEXT.runInAsyncScope(currentContext).runInAsyncScope(task),
+}
+
+/** The context for the listeners of a signal that one more caller receives: its only caller's, or else none. */
+export const contextOfShared = (before: Context | null): Context => (before === null ? currentContext() : NO_CONTEXT)

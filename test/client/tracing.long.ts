@@ -53,7 +53,7 @@ claim('an acquire is one event that includes its wait, and a loss belongs to the
   const client = cluster.client()
   const first = await cluster.until(storage.run('a', () => client.acquire('n', { ttl: '2s' })))
   let lostIn: string | undefined
-  first.lostSignal().addEventListener('abort', () => (lostIn = storage.getStore()))
+  storage.run('a', () => first.lostSignal().addEventListener('abort', () => (lostIn = storage.getStore())))
   await cluster.until(storage.run('b', () => client.tryAcquire('n')))
   const second = await cluster.until(storage.run('c', () => client.acquire('n', { wait: '1m' })))
   await cluster.until(storage.run('d', () => second.release()))
