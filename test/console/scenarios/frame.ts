@@ -196,7 +196,7 @@ export async function clusterName(t: Test, fixture: ConsoleFixture): Promise<voi
   await signInForm(page).waitFor()
   await painted(page)
   t.equal(await page.title(), `${new URL(fixture.url).host} · Sign in · Leasehold`)
-  t.notMatch(await page.content(), DISPLAY_NAME, 'the sign-in page does not show it')
+  t.notMatch(await page.content(), new RegExp(DISPLAY_NAME), 'the sign-in page does not show it')
 
   const unnamed = await serve({ loadConsole: loadConsoleAssets })
   t.teardown(() => unnamed.close())
