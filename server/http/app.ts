@@ -226,13 +226,13 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
       checkUrl(request.raw.url ?? '')
       checkHost(request)
       checkOrigin(request, originRules, context.replica.state.access.enabled)
+      if (loadConsole !== undefined && isBrowserAtRoot(request)) return void redirectToConsole(request, reply)
       readRequestHeaders(request)
     } catch (error) {
       done(error as Error)
       return
     }
-    if (loadConsole !== undefined && isBrowserAtRoot(request)) redirectToConsole(request, reply)
-    else done()
+    done()
   })
   addAuthHooks(app, context)
   app.addHook('onRequest', (request, _reply, done) => {

@@ -54,6 +54,7 @@ t.test('/ redirects a browser to the console, and is an unknown path for everyon
     const { statusCode, headers } = await app.inject({ url, headers: { accept } })
     t.strictSame([statusCode, headers.location, headers['cache-control']], [302, 'console/', 'no-store'])
   }
+  t.equal((await app.inject({ url: '/', headers: { accept: 'text/html' } })).statusCode, 302)
   for (const headers of [{}, { accept: '*/*' }, { accept: 'application/json' }, { accept: 'text/html;q=0, */*' }])
     t.equal((await app.inject({ url: '/', headers })).json().code, 'ROUTE_NOT_FOUND', JSON.stringify(headers))
   t.equal((await app.inject({ method: 'POST', url: '/', headers: { accept } })).statusCode, 404)
