@@ -63,7 +63,7 @@ export interface HttpOptions {
   readonly loadConsole?: LoadConsole
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
-  /** Without it, /v1/cluster/activity covers only this member. */
+  /** Without it, request rates and counts of takes cover only this member. */
   readonly askPeers?: AskPeers
   /** Starts a backup of this member's state. Without it, the route is not registered. */
   readonly backup?: (takenAtMs: number) => Promise<NodeJS.ReadableStream>
@@ -99,7 +99,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
   leaseRoutes(app, context)
-  quotaRoutes(app, context)
+  quotaRoutes(app, context, options.askPeers)
   takeRoutes(app, context)
   keyRoutes(app, context)
   controlRoutes(app, context)

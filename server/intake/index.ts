@@ -1,4 +1,14 @@
 /** Admission control, authorization and routing of the requests of sessions and HTTP. */
+export {
+  type ActivityQuery,
+  type ActivityReport,
+  NO_TAKES,
+  QUOTA_LIMITS,
+  SERIES_KINDS,
+  type SeriesKind,
+  sumRows,
+  type TakeCounts,
+} from '../quota/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'

@@ -186,6 +186,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     }
     const { id, attempt, take } = entry
     this.#countFinished(entry, code, fields)
+    if (take !== null) this.#intake.quotas.activity.countReply(take, code, fields, this.#nowMs)
     if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
     this.#table.release(entry)
     this.#sink.answer(id, attempt, code, take === null ? fields : this.#shownTake(take, code, fields))

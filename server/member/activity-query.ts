@@ -1,7 +1,8 @@
-/** Asks the other members for their request rates and problems, and answers them, as a query on the peer port. */
+/** Asks the other members for their request rates, problems and takes, and answers them, as a query on the peer port. */
 import { FORWARDED_CHANGE_FORMAT, memberOf } from '@leasehold/protocol'
 import type { ActivityWindow, AskPeers, MemberActivity } from '../http/index.js'
 import { checkObject, dialQuery, type PeerListener } from '../peers/index.js'
+import type { ActivityQuery } from '../quota/index.js'
 import { holdsFormat, type Replica } from '../replica/index.js'
 
 /** Includes the DNS lookup, which the dial's own timeout does not. */
@@ -55,7 +56,8 @@ export function answerActivityQueries(
     const { clusterId, peers } = replica.status
     if (fields.clusterId !== clusterId || !peers.some(({ peer }) => peer === fields.peer))
       throw new Error(`the sender is not a member of the cluster ${clusterId}`)
-    const { endMs, nowMs } = checkObject(fields.activity, 'activity')
-    return answer({ endMs: Number(endMs), nowMs: Number(nowMs) })
+    const { endMs, nowMs, quotas } = checkObject(fields.activity, 'activity')
+    const window = { endMs: Number(endMs), nowMs: Number(nowMs) }
+    return answer(quotas === undefined ? window : { ...window, quotas: checkObject(quotas, 'quotas') as ActivityQuery })
   }
 }

@@ -3,6 +3,7 @@
  * token twice, or one whose allotment has expired.
  */
 import { DRAWN, OK, type QuotaView, share } from '@leasehold/protocol'
+import { markDenied } from './activity/denied-item.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
 import type { RateStates } from './rate-states.js'
@@ -87,6 +88,8 @@ export class Dispenser {
   /** Replies that there are not enough tokens, and when to retry. Shadow quotas admit the take anyway. */
   deny(request: TokenRequest, nowMs: number): void {
     const [{ account, tokens, least }] = request.needs as readonly [Need, ...Need[]]
+    const { items } = request
+    if (items.length > 1) markDenied(items, this.#validator.itemOf(items, bottleneck(request.needs).account))
     if (request.session !== null) this.replyToClient(request, 0, nowMs)
     else if (request.needs.every((need) => need.account.view.spec.shadow)) {
       this.shadowAdmissions++

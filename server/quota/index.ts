@@ -1,3 +1,5 @@
+export { QuotaActivity } from './activity/quota-activity.js'
+export * from './activity/report.js'
 export { checkKnownTimeZone } from './allowances/calendar.js'
 export * from './keyed/messages.js'
 export { BucketStore } from './keyed/store/bucket-store.js'

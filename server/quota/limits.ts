@@ -118,6 +118,21 @@ export const QUOTA_LIMITS = {
   /** Maximum number of keys in the summary sent to other members. */
   topKeysSentMax: 1_024,
 
+  // Counts of recent takes
+
+  /** The time that one value of a series covers. */
+  activityStepMs: 5_000,
+  activitySeriesSteps: 60,
+  activityStepsPerPeriod: 6,
+  /** Counts cover the current period and the ten before it: 5 to 5.5 minutes. */
+  activityPeriods: 11,
+  /** Maximum number of quotas with counts, including deleted ones. Each uses about 1.3 KB. */
+  activityQuotasMax: LIMITS.quotasMax + 2_000,
+  /** Number of counters in one period's sketch of denied keys, over all quotas. */
+  deniedKeyCounters: 2_048,
+  /** Maximum size of the rows that a member reports. The answer to a peer's query is limited to 64 KiB. */
+  activityReportBytesMax: 49_152,
+
   // Allowances
 
   /** Maximum number of takes and adjustments that a member has in the log. The rest of its queue is for leases. */
@@ -149,6 +164,7 @@ assertRules('quota', [
   [l.idleMs + l.unavailableMs < LIMITS.quotaGrantMs, 'idle tokens are returned before they expire'],
   [l.announceMs < REPLICA_LIMITS.drawRecentMs, 'the leader does not forget a waiter'],
   [l.allotmentsPerSessionMax <= l.allotmentsMax, 'the session limit is within the member limit'],
+  [l.activitySeriesSteps + 2 <= l.activityPeriods * l.activityStepsPerPeriod, 'a series may end two steps ago'],
   [l.usageTakesMax < l.usageCommandsMax, 'new takes leave room for settles'],
   [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
   [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],

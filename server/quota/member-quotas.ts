@@ -18,6 +18,8 @@ import {
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
+import { markDenied } from './activity/denied-item.js'
+import { QuotaActivity } from './activity/quota-activity.js'
 import { type Adjustment, CountedAdjustments } from './allowances/counted-adjustments.js'
 import { CountedTake } from './allowances/counted-take.js'
 import { CountedTakes } from './allowances/counted-takes.js'
@@ -31,6 +33,7 @@ import { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
 import type { KeyResult } from './keyed/store/bucket-store.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
+import { SECRET_BYTES } from './keyed/store/siphash.js'
 import { isUndecided } from './keyed/waiting/leader-queues.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenRequest } from './pending-requests.js'
@@ -64,6 +67,7 @@ export interface QuotasOptions {
 }
 
 export class MemberQuotas implements QuotaService {
+  readonly activity: QuotaActivity
   readonly #replica: Replica
   readonly #clock: Clock
   readonly #telemetry: Telemetry
@@ -91,8 +95,11 @@ export class MemberQuotas implements QuotaService {
       this.#accountRates(account, isCurrent),
     )
     this.#telemetry = telemetry
+    const secret = random.bytes(SECRET_BYTES)
+    this.activity = new QuotaActivity(secret)
     this.#keyed = new KeyedLimiter({
       ...options,
+      secret,
       keysMax,
       files: keyFiles ?? null,
       pending: this.#pending,
@@ -106,6 +113,7 @@ export class MemberQuotas implements QuotaService {
       replies: this.#replies,
       validator: this.#validator,
       dispenser: this.#dispenser,
+      activity: this.activity,
       startTicking: () => this.#startTicking(),
       resubmit: (request, { to, id, attempt }) => this.take(request, to, id, attempt, Number.POSITIVE_INFINITY),
       wait: (request, nowMs) => this.#wait(request, nowMs),
@@ -407,6 +415,7 @@ export class MemberQuotas implements QuotaService {
   #rejectIfSuspended(items: readonly TakeItem[], target: ReplyTarget, nowMs: number): boolean {
     const suspension = suspensionOf(this.#replica, items, nowMs)
     if (suspension === null) return false
+    markDenied(items, suspension.item)
     const resolved = resolveKeyOverride(this.#replica, suspension.item)
     const { state } = this.#replica
     // The quota that a waiting take's key is mapped to may have been deleted.

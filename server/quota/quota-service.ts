@@ -1,6 +1,7 @@
 /** The interface through which admission control calls a member's quotas. */
 import type { DrawRequest, KeyChange, KeyGrant, KeyUsage, TakeRequest, TopQuery, UsageQuery } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
+import type { QuotaActivity } from './activity/quota-activity.js'
 
 /** A client that draws tokens. Its identity owns its allotments. */
 export interface ClientSession {
@@ -9,6 +10,8 @@ export interface ClientSession {
 }
 
 export interface QuotaService {
+  /** This member's counts of recent takes. The caller of `take` counts the final reply. */
+  readonly activity: QuotaActivity
   /**
    * Admits or denies a take: immediately if this member has the tokens or knows that there are none, otherwise after a
    * draw or a request to the leader. Replies OK with TAKEN, QUOTA_EXCEEDED with EXCEEDED, or an error:

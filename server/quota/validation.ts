@@ -88,6 +88,16 @@ export class QuotaValidator {
     return true
   }
 
+  /** The item that takes from `account`, or the first if key overrides have changed since. */
+  itemOf(items: readonly TakeItem[], account: Need['account']): TakeItem {
+    const ownKey = account instanceof KeyAccount ? account.key : null
+    const found = items.find((item) => {
+      const { quota, key } = resolveKeyOverride(this.#replica, item)
+      return quota === account.name && key === ownKey
+    })
+    return found ?? items[0]!
+  }
+
   /** The tokens available in the quota and all of its ancestors. */
   available(name: string): number {
     let left = Number.MAX_SAFE_INTEGER

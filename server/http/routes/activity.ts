@@ -3,7 +3,7 @@
  * at most once per step however many callers poll. It needs no quorum: a member that does not answer is left out.
  */
 import { LIMITS } from '@leasehold/protocol'
-import { ACTIVITY, type ActivitySeries, toSeries } from '../../intake/index.js'
+import { ACTIVITY, type ActivityQuery, type ActivityReport, type ActivitySeries, toSeries } from '../../intake/index.js'
 import type { GaugeName } from '../../ports/index.js'
 import type { App, Context } from '../context.js'
 import {
@@ -23,6 +23,8 @@ import { checkReadiness } from './health.js'
 export interface ActivityWindow {
   readonly endMs: number
   readonly nowMs: number
+  /** Also asks for counts of takes. Version 0.3.0 ignores it. */
+  readonly quotas?: ActivityQuery
 }
 
 export interface MemberActivity {
@@ -31,6 +33,7 @@ export interface MemberActivity {
   readonly displayName?: string | null
   readonly series: ActivitySeries
   readonly problems: readonly Problem[]
+  readonly quotas?: ActivityReport
 }
 
 /** Resolves to the answers of the other members that responded in time. */
@@ -93,7 +96,8 @@ async function collect(context: Context, askPeers: AskPeers, window: ActivityWin
   }
 }
 
-function memberActivity(context: Context, { endMs, nowMs }: ActivityWindow): MemberActivity {
+function memberActivity(context: Context, window: ActivityWindow): MemberActivity {
+  const { endMs, nowMs } = window
   const { activity } = context.intake.requestLog
   const member = context.replica.status.memberId
   const wallMs = context.clock.wallMs()
@@ -101,7 +105,15 @@ function memberActivity(context: Context, { endMs, nowMs }: ActivityWindow): Mem
   activity.flush(wallMs)
   const unready = checkReadiness(context, true)?.detail ?? null
   const problems = memberProblems(member, unready, gaugesOf(context), wallMs)
-  return { member, displayName: context.displayName, series: activity.series(endMs + skewMs), problems }
+  const series = activity.series(endMs + skewMs)
+  const quotas = window.quotas && reportQuotas(context, window, window.quotas)
+  return { member, displayName: context.displayName, series, problems, ...(quotas && { quotas }) }
+}
+
+/** This member's own counts of takes. */
+export function reportQuotas({ intake, clock }: Context, window: ActivityWindow, query: ActivityQuery): ActivityReport {
+  const nowMs = clock.monotonicMs()
+  return intake.quotas.activity.report(query, nowMs - (window.nowMs - window.endMs), nowMs)
 }
 
 const gaugesOf =

@@ -1,27 +1,29 @@
-/** Quota routes: set, delete, get, list, usage, top keys. See also quota-take.ts, quota-keys.ts and quota-controls.ts. */
+/** Quota routes: set, delete, get, list and usage. The files named quota-*.ts have the others. */
 
-import { checkName, OP, OPERATIONS, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
+import {
+  checkName,
+  checkPrefix,
+  LIMITS,
+  OP,
+  OPERATIONS,
+  ProtocolError,
+  type QuotaSpec,
+  type QuotaView,
+} from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { listQuotas } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { execute } from '../dispatch/mutation.js'
+import { ClusterQuotaActivity, NAMES_MAX } from '../dispatch/quota-activity.js'
 import { readState } from '../dispatch/read.js'
 import { specBody } from '../dispatch/result-bodies.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
-import {
-  Quota,
-  QuotaBody,
-  QuotaDeleted,
-  QuotaSetResponse,
-  TOP_DEFAULT,
-  Top,
-  TopQuery,
-  Usage,
-} from '../schemas/quota.js'
-import { listRoute } from './list.js'
+import { Quota, QuotaBody, QuotaDeleted, QuotaListQuery, QuotaPage, QuotaSetResponse, Usage } from '../schemas/quota.js'
+import type { AskPeers } from './activity.js'
+import { quotaActivityRoutes } from './quota-activity.js'
 
 export const QUOTA_WRITE_ERRORS = [
   ...BODY_ERRORS,
@@ -34,9 +36,12 @@ export const QUOTA_WRITE_ERRORS = [
   'VERSION_CHANGED',
 ] as const
 
-export function quotaRoutes(app: App, context: Context): void {
+export function quotaRoutes(app: App, context: Context, askPeers?: AskPeers): void {
+  const activity = new ClusterQuotaActivity(context, askPeers)
   writeRoutes(app, context)
   readRoutes(app, context)
+  listRoute(app, context, activity)
+  quotaActivityRoutes(app, context, activity)
 }
 
 function writeRoutes(app: App, context: Context): void {
@@ -102,30 +107,6 @@ function readRoutes(app: App, context: Context): void {
       return sendOk(request, reply, viewBody(quota, request))
     },
   )
-  listRoute(app, context, { name: 'quotas', op: OP.quotaList, rowSchema: Quota, list: listQuotas, toBody: viewBody })
-  app.get(
-    '/v1/quotas/:name/top',
-    {
-      config: { op: OP.quotaTop },
-      schema: {
-        operationId: 'listTopKeys',
-        summary: 'List the keys of a per-key quota that request the most tokens',
-        params: NameParams,
-        querystring: TopQuery,
-        response: responses({ 200: Top }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
-      },
-    },
-    async (request, reply) => {
-      const query = { name: checkName(request.params.name, 'name'), limit: request.query.limit ?? TOP_DEFAULT }
-      const top = await readState(context, request, () => context.intake.quotas.top(query))
-      const { state } = context.replica
-      const keys = top.keys.map((row) => {
-        const [plan, blockedMs] = [state.keyPlan(query.name, row.key), state.blockedMs(query.name, row.key)]
-        return { ...row, ...(plan !== null && { plan }), ...(blockedMs > 0 && { blockedMs }) }
-      })
-      return sendOk(request, reply, { ...top, keys })
-    },
-  )
   app.get(
     '/v1/quotas/:name/usage',
     {
@@ -150,6 +131,55 @@ function readRoutes(app: App, context: Context): void {
       return sendOk(request, reply, { spentPerS: state.spentPerS(name), ...(quota.spec.perKey && { plans }) })
     },
   )
+}
+
+function listRoute(app: App, context: Context, activity: ClusterQuotaActivity): void {
+  app.get(
+    '/v1/quotas',
+    {
+      config: { op: OP.quotaList, needs: 'by name' },
+      schema: {
+        operationId: 'listQuotas',
+        summary: 'List quotas in name order, or those that have recently denied takes',
+        querystring: QuotaListQuery,
+        response: responses({ 200: QuotaPage }, ['NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const { after, order, limit = LIMITS.pageDefault } = request.query
+      const prefix = checkPrefix(request.query.prefix ?? '', 'prefix')
+      if (order === 'denied') {
+        if (after !== undefined)
+          throw new ProtocolError('INVALID_ARGUMENT', 'after cannot be combined with order=denied, which has one page')
+        return sendOk(request, reply, await listDenied(context, request, activity, prefix, limit))
+      }
+      const query = { prefix, after: after === undefined ? null : checkName(after, 'after'), limit }
+      const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.auth, query))
+      return sendOk(request, reply, { quotas: page.rows.map((row) => viewBody(row, request)), next: page.next })
+    },
+  )
+}
+
+async function listDenied(
+  context: Context,
+  request: FastifyRequest,
+  activity: ClusterQuotaActivity,
+  prefix: string,
+  limit: number,
+) {
+  const { auth } = request.span
+  await readState(context, request, () => auth.authorizeAny(['quota:read'], prefix))
+  // Members filter by the caller's prefixes, so that hidden quotas do not crowd the visible ones out of their reports.
+  const allowed = auth.rights.within('quota:read', prefix)
+  const prefixes = allowed.length > NAMES_MAX ? [prefix] : allowed
+  const visible = (name: string) => (auth.may('quota:read', name) ? context.replica.state.quota(name) : null)
+  const isListed = (name: string) => visible(name) !== null
+  const { counts, ...coverage } = await activity.mostDenied(prefixes, isListed, Math.min(limit, NAMES_MAX))
+  const quotas = counts.flatMap(([name, takes]) => {
+    const view = visible(name)
+    return view === null ? [] : [{ ...viewBody(view, request), takes }]
+  })
+  return { quotas, next: null, ...coverage }
 }
 
 function viewBody({ name, version, spec, available, outstanding, pausedMs }: QuotaView, request: FastifyRequest) {

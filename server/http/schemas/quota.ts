@@ -2,7 +2,20 @@
 import { ANCHOR_MAX, KEY_USAGE, LIMITS, OPERATIONS, PERIODS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
 import type { TSchema } from 'typebox'
 import { Type } from './builder.js'
-import { bucketState, Count, Enum, Exact, IntegerField, Limits, Name, Next, Nullable, Replayed } from './common.js'
+import {
+  bucketState,
+  Count,
+  Enum,
+  Exact,
+  IntegerField,
+  Limits,
+  ListQuery,
+  Ms,
+  Name,
+  Next,
+  Nullable,
+  Replayed,
+} from './common.js'
 import { omit, requestProperties, responseProperties } from './declared.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
@@ -97,13 +110,40 @@ const storedSpec = {
   plans: Plans(Type.Object(storedLimit)),
 }
 
+const Denied = Count('Takes denied in the last 5 minutes, for lack of tokens or by a pause or a block')
+const ShadowDenied = Count('Takes admitted in the last 5 minutes only because the quota is in shadow mode')
+export const TakeCounts = Type.Object(
+  {
+    admitted: Count('Takes admitted in the last 5 minutes, including shadowDenied'),
+    denied: Denied,
+    shadowDenied: ShadowDenied,
+  },
+  {
+    description:
+      'Takes that named the quota, at all members. A denied take from several quotas counts only for the one that denied it',
+  },
+)
+const MissingMembers = Type.Optional(
+  Type.Array(Type.String(), {
+    description: 'Members whose takes are not counted, because they did not report in time',
+  }),
+)
+
 export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })
 export const Quota = Type.Object({
   ...storedSpec,
   available: Count('Whole tokens left in the emptiest bandwidth; 0 for a per-key quota'),
   outstanding: Count('Tokens that members and clients have prefetched and not yet reported as spent'),
   pausedMs: Type.Optional(PausedMs),
+  takes: Type.Optional(TakeCounts),
 })
+export const QuotaListQuery = Exact({
+  ...ListQuery.properties,
+  order: Type.Optional(
+    Enum(['name', 'denied'], 'denied lists up to 100 quotas with recent denials, most denied first, with their takes'),
+  ),
+})
+export const QuotaPage = Type.Object({ quotas: Type.Array(Quota), next: Next, missingMembers: MissingMembers })
 export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
 const Cost = IntegerField(1, LIMITS.quotaTokensMax, 1, 'Tokens to take')
@@ -226,9 +266,30 @@ export const Usage = Type.Object({
   ),
 })
 
+const Rates = (description: string) => Type.Array(Type.Number(), { description })
+export const QuotaActivity = Type.Object({
+  takes: TakeCounts,
+  missingMembers: MissingMembers,
+  stepMs: Ms('The time that each value covers'),
+  endAt: Type.String({ description: 'When the last step ended, in ISO 8601' }),
+  series: Type.Object(
+    {
+      admitted: Rates('Admitted takes, including shadowDenied'),
+      denied: Rates('Denied takes'),
+      shadowDenied: Rates('Takes admitted only because the quota is in shadow mode'),
+      spent: Rates('Tokens spent, also by descendants; 0 for a per-key quota'),
+    },
+    { description: 'Rates per second, oldest first' },
+  ),
+})
+
 export const TOP_DEFAULT = 20
 export const TopQuery = Exact({
   limit: Type.Optional(IntegerField(1, LIMITS.pageMax, TOP_DEFAULT, 'Maximum number of keys')),
+  order: Type.Optional(
+    Enum(['requested', 'denied'], 'By ratePerS (the default), or only keys with recent denials, most denied first'),
+  ),
+  key: Type.Optional(Type.String({ description: 'List only this key, however busy it is' })),
 })
 export const Top = Type.Object({
   keys: Type.Array(
@@ -236,9 +297,14 @@ export const Top = Type.Object({
       key: KeyName,
       ratePerS: Rate('Tokens requested per second, whether admitted or not, with a half-life of 30 s'),
       errorPerS: Rate('The most by which ratePerS may be overestimated'),
+      denied: Denied,
+      shadowDenied: ShadowDenied,
       plan: Type.Optional(Type.String({ description: 'The plan assigned to the key' })),
       blockedMs: Type.Optional(BlockedMs),
     }),
   ),
   totalPerS: Rate('Tokens requested per second by all keys together'),
+  takes: TakeCounts,
+  deniedError: Count("The most by which a key's denials may be undercounted; 0 unless very many keys are denied"),
+  missingMembers: MissingMembers,
 })

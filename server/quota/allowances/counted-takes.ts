@@ -27,6 +27,7 @@ import {
 import type { Clock } from '../../ports/index.js'
 import type { Recipient, Replica } from '../../replica/index.js'
 import { ChurnMap, tokensBefore, tokensLeft } from '../../replica/index.js'
+import { markDenied } from '../activity/denied-item.js'
 import type { ConfirmedRejections } from '../confirmed-rejections.js'
 import { failsOpen } from '../dispenser.js'
 import { resolveKeyOverride, withPlan } from '../keyed/plans.js'
@@ -320,6 +321,7 @@ export class CountedTakes {
     else if (!take.confirmed && !replica.leads) this.#confirm(take, () => this.#restart(take))
     else {
       rates.recordDemand(standing.item)
+      markDenied(take.request.items, standing.item)
       const item = { ...standing.item, cost: take.leastOf(standing.item) }
       this.#beforeDenial(take, () =>
         this.#peekRates(take, item, TAKE.peek, (limits, reply) => {

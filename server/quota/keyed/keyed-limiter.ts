@@ -24,11 +24,12 @@ import { FirstSync } from './replication/first-sync.js'
 import { PeriodicSync } from './replication/periodic-sync.js'
 import { BucketStore, type KeyResult } from './store/bucket-store.js'
 import { BucketPersistence, type KeyFiles } from './store/persistence.js'
-import { SECRET_BYTES } from './store/siphash.js'
 import { KeyWaiters, type KeyWaitersDeps } from './waiting/key-waiters.js'
 
 export interface KeyedLimiterDeps extends KeyWaitersDeps {
   readonly telemetry: Telemetry
+  /** The initial key of the buckets' hash function. */
+  readonly secret: Uint8Array
   /** Maximum number of buckets, over all quotas. */
   readonly keysMax: number
   /** Where buckets are persisted, or null to keep them only in memory. */
@@ -53,8 +54,8 @@ export class KeyedLimiter {
   #closed = false
 
   constructor(deps: KeyedLimiterDeps) {
-    const { replica, clock, random, telemetry, keysMax, files } = deps
-    const buckets = new BucketStore(keysMax, random.bytes(SECRET_BYTES), () => replica.state.format)
+    const { replica, clock, random, telemetry, keysMax, files, secret } = deps
+    const buckets = new BucketStore(keysMax, secret, () => replica.state.format)
     this.#deps = deps
     this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
     this.waiters = new KeyWaiters(deps, buckets, (nowMs) => this.#sync.start(nowMs))

@@ -231,6 +231,11 @@ export class Account implements TokenBalance {
     return this.spent !== this.#reportedSpent || this.returned !== this.#reportedReturned
   }
 
+  /** Spent tokens that the next report will add. */
+  get unreportedSpent(): number {
+    return this.spent - this.#reportedSpent
+  }
+
   /** Tokens that the cluster counts as outstanding but that are free here, or already spent or returned. */
   get unheld(): number {
     return this.free + this.spent - this.#reportedSpent + this.returned - this.#reportedReturned

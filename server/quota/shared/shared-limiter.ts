@@ -7,6 +7,7 @@
  */
 import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
 import type { DrawResult } from '../../replica/index.js'
+import type { QuotaActivity } from '../activity/quota-activity.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import {
   AWAITING,
@@ -19,7 +20,7 @@ import type { ClientSession } from '../quota-service.js'
 import { type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
 import { PauseNotifier } from '../suspensions.js'
 import { Account } from './account.js'
-import { Accounts } from './accounts.js'
+import { Accounts, chainOf } from './accounts.js'
 import { collectDemands } from './demands.js'
 import { QueueService } from './queue-service.js'
 import { WaitingTakes, type WaitingTakesDeps } from './waiting-takes.js'
@@ -27,6 +28,7 @@ import { WaitingTakes, type WaitingTakesDeps } from './waiting-takes.js'
 /** The parts and methods of MemberQuotas that serve both kinds of quota. */
 interface SharedLimiterDeps extends WaitingTakesDeps {
   readonly pending: PendingTokenRequests
+  readonly activity: QuotaActivity
   startTicking(): void
   wait(request: TokenRequest, nowMs: number): void
   dropSuspended(nowMs: number): void
@@ -210,7 +212,9 @@ export class SharedLimiter {
     for (const account of this.accounts.all()) {
       account.freeAt(nowMs)
       if (reports.length >= LIMITS.drawQuotasMax) break
+      const { unreportedSpent } = account
       const report = account.takeReport()
+      if (report !== null && unreportedSpent > 0) this.#countSpent(account, unreportedSpent, nowMs)
       if (report !== null) reports.push(report)
       if (report !== null || wants.has(account)) account.lastDrawMs = nowMs
     }
@@ -221,6 +225,11 @@ export class SharedLimiter {
     this.#drawSentMs = nowMs
     this.#drawSeq = this.#deps.replica.draw(reports, [...wants.values()])
     for (const pending of covered) pending.drawSeq = this.#drawSeq
+  }
+
+  #countSpent(account: Account, tokens: number, nowMs: number): void {
+    for (const { name } of chainOf(this.#deps.replica, account.name))
+      this.#deps.activity.countSpent(name, tokens, nowMs)
   }
 
   #handleDrawn(drawn: DrawResult | null): void {

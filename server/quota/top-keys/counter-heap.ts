@@ -66,6 +66,14 @@ export class CounterHeap<Group> {
     return all.sort((one, other) => other.weight - one.weight)
   }
 
+  /** The counters of one group, in no particular order. */
+  ofGroup(group: Group): Counter<Group>[] {
+    const found: Counter<Group>[] = []
+    for (let id = this.#groups.indexOf(group); id >= 0; id = this.#groups.indexOf(group, id + 1))
+      found.push({ group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
+    return found
+  }
+
   divide(by: number): void {
     for (let position = 0; position < this.#weights.length; position++) this.#weights[position]! /= by
   }

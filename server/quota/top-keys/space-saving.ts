@@ -3,10 +3,11 @@
  * El Abbadi, 2005) with forward decay. An untracked key replaces the smallest counter and inherits its count. With m
  * counters and total weight W, true weight <= count <= true weight + W / m, so a key above W / m is never missed.
  */
-import { LIMITS, utf8Bytes } from '@leasehold/protocol'
-import { SECRET_BYTES, SipHash } from '../keyed/store/siphash.js'
+import { utf8Bytes } from '@leasehold/protocol'
+import { SECRET_BYTES } from '../keyed/store/siphash.js'
 import type { Top } from '../quota-service.js'
 import { type Counter, CounterHeap } from './counter-heap.js'
+import { KeyHash } from './key-hash.js'
 
 /** The keys of one quota. */
 export interface KeyGroup {
@@ -32,23 +33,20 @@ export class SpaceSaving {
   readonly #decay: ForwardDecay
   readonly #startMs: number
   readonly #groups = new Map<string, KeyGroup>()
-  readonly #hash: SipHash
-  /** A secret factor per character position (multilinear hashing), so clients cannot craft keys that collide. */
-  readonly #factors: Int32Array
+  readonly #hash: KeyHash
 
   /** `secret` only protects against hash flooding; results do not depend on it. */
   constructor(counters: number, halfLifeMs: number, nowMs: number, secret: Uint8Array = new Uint8Array(SECRET_BYTES)) {
     this.#counters = new CounterHeap(counters)
     this.#decay = new ForwardDecay(halfLifeMs, nowMs)
     this.#startMs = nowMs
-    this.#hash = new SipHash(secret)
-    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#hash.hash(String(at)).low)
+    this.#hash = new KeyHash(secret)
   }
 
   group(name: string): KeyGroup {
     const known = this.#groups.get(name)
     if (known !== undefined) return known
-    const group = { name, hash: this.#hash.hash(name).high | 0, total: 0 }
+    const group = { name, hash: this.#hash.ofQuota(name), total: 0 }
     this.#groups.set(name, group)
     return group
   }
@@ -67,9 +65,7 @@ export class SpaceSaving {
     if (divisor > 1) this.#divide(divisor)
     const weight = tokens * this.#decay.factorAt(nowMs)
     group.total += weight
-    let { hash } = group
-    for (let at = 0; at < key.length; at++) hash = (hash + Math.imul(this.#factors[at]!, key.charCodeAt(at) + 1)) | 0
-    this.#counters.add(group, key, hash, weight)
+    this.#counters.add(group, key, this.#hash.ofKey(group.hash, key), weight)
   }
 
   /** The heaviest keys of all quotas: at most `max` of them, in about `bytesMax` bytes when encoded. */

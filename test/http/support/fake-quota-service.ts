@@ -1,6 +1,7 @@
 /** A scripted quota service. It replies on the next event-loop iteration, or leaves the reply to the test. */
 import { type KeyChange, OK, type Reply, type TakeRequest } from '@leasehold/protocol'
 import type { IntakeOptions } from '@leasehold/server/intake'
+import { QuotaActivity } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
 
 type QuotaService = NonNullable<IntakeOptions['quotas']>
@@ -14,6 +15,7 @@ export interface RecordedTake {
 }
 
 export class FakeQuotaService implements QuotaService {
+  readonly activity = new QuotaActivity(new Uint8Array(16))
   readonly takes: RecordedTake[] = []
   readonly detached: Recipient[] = []
   /** Null leaves a take unanswered. */

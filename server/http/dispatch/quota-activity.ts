@@ -1,0 +1,120 @@
+/**
+ * Adds up the members' counts of recent takes. The serving member asks the others on demand, and leaves out those that
+ * do not answer in time or are too old to count.
+ */
+import { memberOf } from '@leasehold/protocol'
+import {
+  type ActivityQuery,
+  type ActivityReport,
+  NO_TAKES,
+  QUOTA_LIMITS,
+  SERIES_KINDS,
+  type SeriesKind,
+  sumRows,
+  type TakeCounts,
+} from '../../intake/index.js'
+import type { Context } from '../context.js'
+import { type ActivityWindow, type AskPeers, reportQuotas } from '../routes/activity.js'
+
+const STEP_MS = QUOTA_LIMITS.activityStepMs
+/** The answers of other members are reused for up to this long, however many callers poll. */
+const CACHE_MS = 1_000
+/** Each query opens a connection to every member. Beyond this many at once, the others are left out. */
+const IN_FLIGHT_MAX = 16
+/** This many names or prefixes fit a query. */
+export const NAMES_MAX = 100
+
+interface MemberReport extends ActivityReport {
+  readonly member: string
+}
+
+export class ClusterQuotaActivity {
+  readonly #context: Context
+  readonly #askPeers: AskPeers
+  readonly #cache = new Map<string, Promise<readonly MemberReport[]>>()
+  #cachedMs = Number.NEGATIVE_INFINITY
+  #inFlight = 0
+
+  constructor(context: Context, askPeers: AskPeers = async () => []) {
+    this.#context = context
+    this.#askPeers = askPeers
+  }
+
+  /** The quotas that have denials and one of the prefixes, most denied first. `limit` is at most NAMES_MAX. */
+  async mostDenied(prefixes: readonly string[], isListed: (quota: string) => boolean, limit: number) {
+    const candidates = await this.#collect({ kind: 'denied', prefixes })
+    const quotas = [...quotaCounts(candidates).keys()].filter(isListed).slice(0, limit).sort()
+    // A member that denied nothing has not reported its admissions yet.
+    const reports = quotas.length === 0 ? candidates : await this.#collect({ kind: 'counts', quotas })
+    const counts = [...quotaCounts(reports)].filter(([name]) => quotas.includes(name))
+    return { ...this.#coverage(reports), counts }
+  }
+
+  async series(quota: string) {
+    const window = this.#window()
+    const reports = await this.#collect({ kind: 'series', quota }, window)
+    const ratesOf = (kind: SeriesKind) =>
+      Array.from({ length: QUOTA_LIMITS.activitySeriesSteps }, (_, at) => {
+        const count = reports.reduce((sum, { series }) => sum + series![kind][at]!, 0)
+        return (count * 1_000) / STEP_MS
+      })
+    return {
+      takes: takesOf(reports, quota),
+      ...this.#coverage(reports),
+      stepMs: STEP_MS,
+      endAt: new Date(window.endMs).toISOString(),
+      series: Object.fromEntries(SERIES_KINDS.map((kind) => [kind, ratesOf(kind)])) as Record<SeriesKind, number[]>,
+    }
+  }
+
+  /** The denials of a quota's keys, most denied first, or of only one key. */
+  async keys(quota: string, key: string | null) {
+    const reports = await this.#collect({ kind: 'keys', quota, key })
+    return {
+      denials: sumRows(reports.flatMap(({ keys }) => keys!)),
+      takes: takesOf(reports, quota),
+      deniedError: reports.reduce((sum, { keyError }) => sum + keyError!, 0),
+      ...this.#coverage(reports),
+    }
+  }
+
+  #coverage(reports: readonly MemberReport[]): { missingMembers?: string[] } {
+    const addresses = this.#context.replica.state.configuration?.addresses ?? {}
+    const members = new Set<string>(Object.keys(addresses).map(memberOf))
+    for (const { member } of reports) members.delete(member)
+    return members.size === 0 ? {} : { missingMembers: [...members].sort() }
+  }
+
+  #window(): ActivityWindow {
+    const nowMs = this.#context.clock.wallMs()
+    // Half a step of delay: the last step is then complete on every member, wherever its own steps begin.
+    return { nowMs, endMs: Math.floor(nowMs / STEP_MS - 0.5) * STEP_MS }
+  }
+
+  async #collect(quotas: ActivityQuery, window = this.#window()): Promise<readonly MemberReport[]> {
+    const own = { member: this.#context.replica.status.memberId, ...reportQuotas(this.#context, window, quotas) }
+    return [own, ...(await this.#ask({ ...window, quotas }))]
+  }
+
+  #ask(window: ActivityWindow): Promise<readonly MemberReport[]> | readonly MemberReport[] {
+    const nowMs = this.#context.clock.monotonicMs()
+    if (nowMs - this.#cachedMs >= CACHE_MS) {
+      this.#cache.clear()
+      this.#cachedMs = nowMs
+    }
+    const id = JSON.stringify([window.endMs, window.quotas])
+    const cached = this.#cache.get(id)
+    if (cached !== undefined || this.#inFlight >= IN_FLIGHT_MAX) return cached ?? []
+    this.#inFlight++
+    const reports = this.#askPeers(window)
+      .then((answers) => answers.flatMap(({ member, quotas }) => (quotas === undefined ? [] : [{ member, ...quotas }])))
+      .finally(() => this.#inFlight--)
+    this.#cache.set(id, reports)
+    return reports
+  }
+}
+
+const quotaCounts = (reports: readonly ActivityReport[]) => sumRows(reports.flatMap(({ quotas }) => quotas))
+
+const takesOf = (reports: readonly ActivityReport[], quota: string): TakeCounts =>
+  quotaCounts(reports).get(quota) ?? NO_TAKES

@@ -1,0 +1,67 @@
+/** Routes that show who is being throttled: a quota's recent takes, and its busiest or most denied keys. */
+import { checkName, checkQuotaKey, OP, ProtocolError } from '@leasehold/protocol'
+import { NO_TAKES } from '../../intake/index.js'
+import type { App, Context } from '../context.js'
+import type { ClusterQuotaActivity } from '../dispatch/quota-activity.js'
+import { readState } from '../dispatch/read.js'
+import { sendOk } from '../request/content-negotiation.js'
+import { NameParams, NoQuery, responses } from '../schemas/common.js'
+import { QuotaActivity, TOP_DEFAULT, Top, TopQuery } from '../schemas/quota.js'
+
+export function quotaActivityRoutes(app: App, context: Context, activity: ClusterQuotaActivity): void {
+  app.get(
+    '/v1/quotas/:name/activity',
+    {
+      config: { op: OP.quotaGet },
+      schema: {
+        operationId: 'getQuotaActivity',
+        summary: "Get a quota's admitted and denied takes over the last 5 minutes",
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: QuotaActivity }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      await readState(context, request, () => {
+        if (context.replica.state.quota(name) === null)
+          throw new ProtocolError('QUOTA_NOT_FOUND', `there is no quota ${name}`)
+      })
+      return sendOk(request, reply, await activity.series(name))
+    },
+  )
+  app.get(
+    '/v1/quotas/:name/top',
+    {
+      config: { op: OP.quotaTop },
+      schema: {
+        operationId: 'listTopKeys',
+        summary: 'List the keys of a per-key quota that request the most tokens, or are denied most often',
+        params: NameParams,
+        querystring: TopQuery,
+        response: responses({ 200: Top }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const { limit = TOP_DEFAULT, order = 'requested' } = request.query
+      const only = request.query.key === undefined ? null : checkQuotaKey(request.query.key)
+      const listsBusiest = order === 'requested' && only === null
+      // A denied key may be anywhere among the busy ones.
+      const query = { name, limit: listsBusiest ? limit : Number.MAX_SAFE_INTEGER }
+      const top = await readState(context, request, () => context.intake.quotas.top(query))
+      const { denials, ...totals } = await activity.keys(name, only)
+      const rates = new Map(top.keys.map((row) => [row.key, row]))
+      // A key that the sketch lacks requests no more than the error.
+      const errorPerS = top.keys[0]?.errorPerS ?? 0
+      const { state } = context.replica
+      const keys = [...(listsBusiest ? rates : denials).keys()].slice(0, limit).map((key) => {
+        const { denied, shadowDenied } = denials.get(key) ?? NO_TAKES
+        const [plan, blockedMs] = [state.keyPlan(name, key), state.blockedMs(name, key)]
+        const row = rates.get(key) ?? { key, ratePerS: errorPerS, errorPerS }
+        return { ...row, denied, shadowDenied, ...(plan !== null && { plan }), ...(blockedMs > 0 && { blockedMs }) }
+      })
+      return sendOk(request, reply, { keys, totalPerS: top.totalPerS, ...totals })
+    },
+  )
+}

@@ -1,0 +1,155 @@
+/**
+ * Counts the takes that this member has answered in the last minutes, per quota, and their denials per key. Each take
+ * is counted by the member that replies to it, so the members' counts add up, whichever of them leads.
+ *
+ * Counting allocates only for the first take of a quota, and once per period for a sketch.
+ */
+import { ERRORS, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
+import { QUOTA_LIMITS as L } from '../limits.js'
+import { KeyHash } from '../top-keys/key-hash.js'
+import { WindowedCounts } from '../top-keys/windowed-counts.js'
+import { deniedItemOf } from './denied-item.js'
+import {
+  type ActivityQuery,
+  type ActivityReport,
+  type CountRow,
+  denialsIn,
+  mostDeniedFirst,
+  type TakeCounts,
+} from './report.js'
+import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
+
+export class QuotaActivity {
+  readonly #hash: KeyHash
+  readonly #quotas = new Map<string, StepCounts>()
+  readonly #deniedKeys = new WindowedCounts<string>(L.deniedKeyCounters, L.activityPeriods)
+  readonly #shadowDeniedKeys = new WindowedCounts<string>(L.deniedKeyCounters, L.activityPeriods)
+  #step = 0
+  #stepEndMs = 0
+
+  /** `secret` only protects against hash flooding. All times are on the monotonic clock. */
+  constructor(secret: Uint8Array) {
+    this.#hash = new KeyHash(secret)
+  }
+
+  /**
+   * Counts a take by its final reply. An admission counts for each item, and a denial for the item that caused it.
+   * A `check` counts only if it is denied, because its caller then rejects a request without a take.
+   */
+  countReply({ mode, items }: TakeRequest, code: number, fields: readonly unknown[], nowMs: number): void {
+    if (mode === TAKE.peek || (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire)) return
+    this.#advance(nowMs)
+    if (code === OK && mode !== TAKE.check)
+      for (let at = 0; at < items.length; at++) this.#countsOf(items[at]!.quota).add(ADMITTED, 1, this.#step)
+    // `how` is the only string of an admission.
+    if (code === OK && (mode === TAKE.check || !fields.includes('shadow'))) return
+    const { quota, key } = deniedItemOf(items)
+    const counts = this.#countsOf(quota)
+    counts.add(code === OK ? SHADOW_DENIED : DENIED, 1, this.#step)
+    counts.lastDeniedStep = this.#step
+    if (key === null) return
+    const sketch = code === OK ? this.#shadowDeniedKeys : this.#deniedKeys
+    sketch.add(quota, key, this.#hash.ofKey(counts.hash, key), this.#period)
+  }
+
+  /** Counts the takes that a client has decided by itself, from prefetched tokens. */
+  countReported(quota: string, { admitted, denied, shadowDenied }: TakeCounts, nowMs: number): void {
+    this.#advance(nowMs)
+    const counts = this.#countsOf(quota)
+    counts.add(ADMITTED, admitted, this.#step)
+    counts.add(DENIED, denied, this.#step)
+    counts.add(SHADOW_DENIED, shadowDenied, this.#step)
+    if (denied + shadowDenied > 0) counts.lastDeniedStep = this.#step
+  }
+
+  countSpent(quota: string, tokens: number, nowMs: number): void {
+    this.#advance(nowMs)
+    this.#countsOf(quota).add(SPENT, tokens, this.#step)
+  }
+
+  /** A series ends at the step boundary that is nearest to `endMs`. Counts always extend to the present. */
+  report(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
+    this.#advance(nowMs)
+    switch (query.kind) {
+      case 'denied':
+        return { quotas: this.#mostDenied(query.prefixes) }
+      case 'counts':
+        return { quotas: query.quotas.map((quota) => this.#rowOf(quota)) }
+      case 'series':
+        return { quotas: [this.#rowOf(query.quota)], series: this.#seriesOf(query.quota, endMs) }
+      case 'keys':
+        return { quotas: [this.#rowOf(query.quota)], ...this.#keysOf(query.quota, query.key) }
+    }
+  }
+
+  get #period(): number {
+    return Math.floor(this.#step / L.activityStepsPerPeriod)
+  }
+
+  /** Counts start with a whole period, so that those of a quota and of its keys cover the same time. */
+  get #firstStep(): number {
+    return (this.#period - L.activityPeriods + 1) * L.activityStepsPerPeriod
+  }
+
+  #advance(nowMs: number): void {
+    if (nowMs < this.#stepEndMs) return
+    const period = this.#period
+    this.#step = Math.floor(nowMs / L.activityStepMs)
+    this.#stepEndMs = (this.#step + 1) * L.activityStepMs
+    if (this.#period === period) return
+    for (const [name, { lastStep }] of this.#quotas) if (lastStep <= this.#step - STEPS_KEPT) this.#quotas.delete(name)
+  }
+
+  #countsOf(quota: string): StepCounts {
+    const known = this.#quotas.get(quota)
+    if (known !== undefined) return known
+    // Only deleted quotas can exceed the limit. Dropping the oldest entry loses nothing but recent counts.
+    if (this.#quotas.size >= L.activityQuotasMax) this.#quotas.delete(this.#quotas.keys().next().value!)
+    const counts = new StepCounts(this.#hash.ofQuota(quota), this.#step)
+    this.#quotas.set(quota, counts)
+    return counts
+  }
+
+  #rowOf(quota: string): CountRow {
+    const sum = (kind: number) => this.#quotas.get(quota)?.sumFrom(kind, this.#firstStep) ?? 0
+    return [quota, sum(ADMITTED), sum(DENIED), sum(SHADOW_DENIED)]
+  }
+
+  #mostDenied(prefixes: readonly string[]): readonly CountRow[] {
+    const rows: CountRow[] = []
+    const firstStep = this.#firstStep
+    for (const [name, { lastDeniedStep }] of this.#quotas)
+      if (lastDeniedStep >= firstStep && prefixes.some((prefix) => name.startsWith(prefix)))
+        rows.push(this.#rowOf(name))
+    return fitReport(rows.sort(mostDeniedFirst))
+  }
+
+  #seriesOf(quota: string, endMs: number): NonNullable<ActivityReport['series']> {
+    const counts = this.#quotas.get(quota)
+    const first = Math.round(endMs / L.activityStepMs) - L.activitySeriesSteps
+    const of = (kind: number) =>
+      Array.from({ length: L.activitySeriesSteps }, (_, at) => counts?.at(kind, first + at) ?? 0)
+    return { admitted: of(ADMITTED), denied: of(DENIED), shadowDenied: of(SHADOW_DENIED), spent: of(SPENT) }
+  }
+
+  #keysOf(quota: string, only: string | null): Pick<ActivityReport, 'keys' | 'keyError'> {
+    const denied = this.#deniedKeys.read(quota, this.#period)
+    const shadow = this.#shadowDeniedKeys.read(quota, this.#period)
+    const names = only === null ? new Set([...denied.counts.keys(), ...shadow.counts.keys()]) : [only]
+    const rows = [...names].map((key): CountRow => [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0])
+    const keys = fitReport(rows.sort(mostDeniedFirst))
+    const unlisted = rows.slice(keys.length).reduce((max, row) => Math.max(max, denialsIn(row)), 0)
+    // The sketches are shared by all quotas, but no key has more denials than its quota.
+    return { keys, keyError: Math.min(denied.error + shadow.error + unlisted, denialsIn(this.#rowOf(quota))) }
+  }
+}
+
+/** The first rows, as many as fit a report. */
+function fitReport(rows: readonly CountRow[]): readonly CountRow[] {
+  let bytes = 0
+  const end = rows.findIndex((row, at) => {
+    bytes += utf8Bytes(JSON.stringify(row)) + 1
+    return bytes > L.activityReportBytesMax || at === LIMITS.pageMax
+  })
+  return end < 0 ? rows : rows.slice(0, end)
+}

@@ -1,0 +1,50 @@
+/** What members report to each other about recent takes, and how their reports add up. It is sent as JSON. */
+
+export const TAKE_KINDS = ['admitted', 'denied', 'shadowDenied'] as const
+export const SERIES_KINDS = [...TAKE_KINDS, 'spent'] as const
+export type SeriesKind = (typeof SERIES_KINDS)[number]
+
+/** Numbers of takes. `admitted` includes `shadowDenied`: those that only shadow mode kept from being denied. */
+export type TakeCounts = Readonly<Record<(typeof TAKE_KINDS)[number], number>>
+export type Denials = Omit<TakeCounts, 'admitted'>
+
+export type ActivityQuery =
+  /** The most denied quotas whose names have one of the prefixes. */
+  | { readonly kind: 'denied'; readonly prefixes: readonly string[] }
+  | { readonly kind: 'counts'; readonly quotas: readonly string[] }
+  /** One quota's counts and series. */
+  | { readonly kind: 'series'; readonly quota: string }
+  /** One quota's counts and most denied keys, or only `key`. */
+  | { readonly kind: 'keys'; readonly quota: string; readonly key: string | null }
+
+/** The counts of one quota or key. */
+export type CountRow = readonly [name: string, admitted: number, denied: number, shadowDenied: number]
+
+export interface ActivityReport {
+  readonly quotas: readonly CountRow[]
+  /** Admissions are not counted per key. */
+  readonly keys?: readonly CountRow[]
+  /** The most by which the denials of any key, listed or not, are too low. */
+  readonly keyError?: number
+  /** Counts per step, oldest first. `spent` is in tokens. */
+  readonly series?: Readonly<Record<SeriesKind, readonly number[]>>
+}
+
+export const NO_TAKES: TakeCounts = { admitted: 0, denied: 0, shadowDenied: 0 }
+
+export const denialsIn = ([, , denied, shadowDenied]: CountRow): number => denied + shadowDenied
+
+/** Orders by real denials, then by those of shadow mode. */
+export const mostDeniedFirst = (a: CountRow, b: CountRow): number =>
+  b[2] - a[2] || b[3] - a[3] || (a[0] < b[0] ? -1 : 1)
+
+/** Adds up the rows that have the same name. The result is ordered by `mostDeniedFirst`. */
+export function sumRows(rows: readonly CountRow[]): Map<string, TakeCounts> {
+  const sums = new Map<string, CountRow>()
+  for (const [name, admitted, denied, shadowDenied] of rows) {
+    const [, a, d, s] = sums.get(name) ?? [name, 0, 0, 0]
+    sums.set(name, [name, a + admitted, d + denied, s + shadowDenied])
+  }
+  const sorted = [...sums.values()].sort(mostDeniedFirst)
+  return new Map(sorted.map(([name, admitted, denied, shadowDenied]) => [name, { admitted, denied, shadowDenied }]))
+}

@@ -1,0 +1,50 @@
+/** One quota's counts in each recent step, in a ring of fixed size. Steps are numbered from 0, and never decrease. */
+import { QUOTA_LIMITS as L } from '../limits.js'
+import { SERIES_KINDS } from './report.js'
+
+export const ADMITTED = SERIES_KINDS.indexOf('admitted')
+export const DENIED = SERIES_KINDS.indexOf('denied')
+export const SHADOW_DENIED = SERIES_KINDS.indexOf('shadowDenied')
+export const SPENT = SERIES_KINDS.indexOf('spent')
+
+export const STEPS_KEPT = L.activityPeriods * L.activityStepsPerPeriod
+const WIDTH = SERIES_KINDS.length
+
+export class StepCounts {
+  readonly hash: number
+  /** The latest step that has a count. */
+  lastStep: number
+  /** The latest step that has a denial, real or in shadow mode. */
+  lastDeniedStep = Number.NEGATIVE_INFINITY
+  /** Exact up to 16 million per step, in half the memory of doubles. */
+  readonly #counts = new Float32Array(STEPS_KEPT * WIDTH)
+
+  constructor(hash: number, step: number) {
+    this.hash = hash
+    this.lastStep = step
+  }
+
+  add(kind: number, count: number, step: number): void {
+    if (step !== this.lastStep) this.#advance(step)
+    this.#counts[offsetOf(step) + kind]! += count
+  }
+
+  at(kind: number, step: number): number {
+    const isKept = step >= 0 && step <= this.lastStep && step > this.lastStep - STEPS_KEPT
+    return isKept ? this.#counts[offsetOf(step) + kind]! : 0
+  }
+
+  sumFrom(kind: number, firstStep: number): number {
+    let sum = 0
+    for (let step = firstStep; step <= this.lastStep; step++) sum += this.at(kind, step)
+    return sum
+  }
+
+  #advance(to: number): void {
+    for (let step = Math.max(this.lastStep, to - STEPS_KEPT) + 1; step <= to; step++)
+      this.#counts.fill(0, offsetOf(step), offsetOf(step) + WIDTH)
+    this.lastStep = to
+  }
+}
+
+const offsetOf = (step: number): number => (step % STEPS_KEPT) * WIDTH
