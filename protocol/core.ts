@@ -32,6 +32,7 @@ export {
   negotiateRevision,
   REVISION,
   REVISION_HEADER,
+  TAKE_COUNTS_REVISION,
   WAITING_TAKES_REVISION,
 } from './wire/revision.js'
 export { LINE_FIRST_WORD_MS, LINE_HEADER, LINE_PROTOCOL, LINE_WORD_MS } from './wire/upgrade-queue.js'

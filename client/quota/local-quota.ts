@@ -98,6 +98,7 @@ export class LocalQuota {
     if (allotment === null || allotment.left < tokens || state.waiting.size > 0) return false
     if (!allotment.isValid(state.timeline)) return false
     allotment.spend(tokens)
+    state.reporter.takes.admitted++
     if (state.reporter.upToDate) state.reporter.spent()
     if (allotment.left < state.demand.lowWatermark) this.#draws.prefetch()
     return true
@@ -112,6 +113,7 @@ export class LocalQuota {
     if (!previous.isValid(state.timeline)) state.previousAllotment = null
     else if (previous.left >= tokens) {
       previous.spend(tokens)
+      state.reporter.takes.admitted++
       this.#draws.prefetch()
       return true
     }
@@ -128,6 +130,7 @@ export class LocalQuota {
     if (pausedMs === 0 && state.spec.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
     this.#restocker.record(tokens)
     if (pausedMs > 0) {
+      state.reporter.takes.countDenial(false, nowMs)
       this.#draws.pollPause(nowMs)
       return denied('paused', pausedMs)
     }
@@ -135,6 +138,7 @@ export class LocalQuota {
     const shortfall = Math.max(1, tokens - state.peek())
     const emptyMs = state.exhaustion.leftMs(shortfall, nowMs)
     if (emptyMs > 0) {
+      state.reporter.takes.countDenial(state.spec.shadow, nowMs)
       if (state.exhaustion.nextRequestMs(shortfall, nowMs) <= nowMs) this.#draws.draw(shortfall, shortfall, nowMs)
       return state.spec.shadow ? this.#shadowed() : denied('empty', emptyMs)
     }
@@ -165,11 +169,13 @@ export class LocalQuota {
   #unavailable(afterMs: number): TryTakeResult {
     if (!this.#state.spec.failsOpen) return denied('unavailable', afterMs)
     this.#state.counts.unavailable++
+    this.#state.reporter.takes.admitted++
     return ALLOWED
   }
 
   #shadowed(): TryTakeResult {
     this.#state.counts.shadow++
+    this.#state.reporter.takes.admitted++
     return SHADOWED
   }
 

@@ -4,7 +4,7 @@
  * would otherwise be lost. Reports are batched, and none is sent while the client holds no tokens.
  */
 
-import { encodeRequest, OP, QUOTA_OPS } from '@leasehold/protocol'
+import { encodeRequest, OP, QUOTA_OPS, TAKE_COUNTS_REVISION } from '@leasehold/protocol'
 import { CallbackCall } from '../rpc/call.js'
 import type { RequestDeps } from '../rpc/request.js'
 import type { Timeline } from '../time/clocks.js'
@@ -12,6 +12,7 @@ import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Allotment } from './allotment.js'
 import type { CachedQuotaSpec } from './cached-spec.js'
+import { TakeTally } from './take-tally.js'
 
 const REPORT_MS = 250
 /** Shortens the report delay for a small burst, which would otherwise stall for longer than it takes to refill. */
@@ -27,6 +28,7 @@ export interface UsageReporterDeps extends Pick<RequestDeps, 'calls' | 'clocks'>
 }
 
 export class UsageReporter {
+  readonly takes = new TakeTally()
   readonly #deps: UsageReporterDeps
   readonly #quota: string
   readonly #spec: CachedQuotaSpec
@@ -68,10 +70,13 @@ export class UsageReporter {
   }
 
   /** Returns the usage fields for a request that is about to be sent, and marks them as reported. */
-  report(allotment: Allotment | null): { allotmentId: number; spent: number; returned: number } {
+  report(allotment: Allotment | null) {
+    const { clocks, connections } = this.#deps
+    const takes = this.takes.drain(clocks.monotonicMs())
     this.reported = allotment?.spent ?? 0
     this.upToDate = true
-    return { allotmentId: allotment?.number ?? 0, spent: this.reported, returned: allotment?.returned ?? 0 }
+    const usage = { allotmentId: allotment?.number ?? 0, spent: this.reported, returned: allotment?.returned ?? 0 }
+    return connections.revision >= TAKE_COUNTS_REVISION ? { ...usage, ...takes } : usage
   }
 
   /** Returns all unused tokens. Calls `done` once the member has replied, or cannot be reached. */

@@ -43,10 +43,13 @@ export class WaitingTakes {
         wasExhausted: state.exhaustion.leftMs(tokens, nowMs) > 0,
         done: (taken: Taken) => {
           leave()
+          state.reporter.takes.admitted++
+          if (taken.how === 'shadow') state.reporter.takes.countDenial(true, clocks.monotonicMs())
           resolve(taken)
         },
         failed: (error: LeaseholdError) => {
           leave()
+          if (error.code === 'QUOTA_EXCEEDED') state.reporter.takes.countDenial(false, clocks.monotonicMs())
           reject(error)
         },
       }

@@ -168,6 +168,9 @@ export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
  */
 export const DRAW_STOCK = -1
 
+const takeCount = (tag: number, description: string) =>
+  tagged(integer(0, LIMITS.quotaTokensMax, description), { tag, format: QUOTA_FORMAT, absent: 0 })
+
 const CHANGE = {
   reply: CHANGED,
   workClass: 'acquire',
@@ -283,6 +286,10 @@ export const QUOTA_OPS = {
         waitMs: trailing(integer(DRAW_STOCK, Number.MAX_SAFE_INTEGER, 'How long a take waits'), {
           format: QUOTA_FORMAT,
         }),
+        /** Takes that the client has decided since its last draw, for display only. They require TAKE_COUNTS_REVISION. */
+        admitted: takeCount(1, 'Takes admitted'),
+        denied: takeCount(2, 'Takes denied because the quota was exhausted or paused'),
+        shadowDenied: takeCount(3, 'Takes admitted only because the quota is in shadow mode'),
       },
       reply: DRAWN,
       permissions: ['quota:take'],

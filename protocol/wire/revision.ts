@@ -20,6 +20,9 @@ export const WAITING_TAKES_REVISION = 3
 /** Adds allowances, and the state of each limit in replies. */
 export const ALLOWANCES_REVISION = 3
 
+/** Adds the counts of locally decided takes to draws. */
+export const TAKE_COUNTS_REVISION = 3
+
 /** The newest revision that this release speaks. */
 export const REVISION = WAITING_TAKES_REVISION
 

@@ -217,6 +217,7 @@ export class MemberQuotas implements QuotaService {
       this.#rejections.reject(target, rejection, retry)
       return
     }
+    this.activity.countReported(request, nowMs)
     this.#shared.draw(request, tooLarge, session, target, deadlineMs, nowMs)
   }
 

@@ -5,7 +5,7 @@ import { EXCEEDED, errorOfWire, FORMATS, OK, OP, TAKE, TAKEN } from '@leasehold/
 import { AuthContext, createIntake, type Intake } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createPublisher } from '@leasehold/server/publish'
-import { createQuotas } from '@leasehold/server/quota'
+import { createQuotas, sumRows, type TakeCounts } from '@leasehold/server/quota'
 import { createSessions, type Sessions } from '@leasehold/server/session'
 import type { Test } from 'tap'
 import { PendingRequests } from '#server/http/dispatch/pending-requests.js'
@@ -124,6 +124,15 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
     this.#specs.set(name, spec)
     this.#admitted = []
     await this.until(this.admin.setQuota(name, spec))
+  }
+
+  /** The takes that the members have counted, together. */
+  takesOf(quota: string): TakeCounts {
+    const query = { kind: 'counts', quotas: [quota] } as const
+    const rows = this.#intakes.flatMap(
+      ({ quotas, clock }) => quotas.activity.report(query, 0, clock.monotonicMs()).quotas,
+    )
+    return sumRows(rows).get(quota)!
   }
 
   run(ms: number): Promise<void> {

@@ -4,19 +4,12 @@
  *
  * Counting allocates only for the first take of a quota, and once per period for a sketch.
  */
-import { ERRORS, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
+import { type DrawRequest, ERRORS, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { KeyHash } from '../top-keys/key-hash.js'
 import { WindowedCounts } from '../top-keys/windowed-counts.js'
 import { deniedItemOf } from './denied-item.js'
-import {
-  type ActivityQuery,
-  type ActivityReport,
-  type CountRow,
-  denialsIn,
-  mostDeniedFirst,
-  type TakeCounts,
-} from './report.js'
+import { type ActivityQuery, type ActivityReport, type CountRow, denialsIn, mostDeniedFirst } from './report.js'
 import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
 
 export class QuotaActivity {
@@ -53,7 +46,8 @@ export class QuotaActivity {
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */
-  countReported(quota: string, { admitted, denied, shadowDenied }: TakeCounts, nowMs: number): void {
+  countReported({ quota, admitted = 0, denied = 0, shadowDenied = 0 }: DrawRequest, nowMs: number): void {
+    if (admitted + denied + shadowDenied === 0) return
     this.#advance(nowMs)
     const counts = this.#countsOf(quota)
     counts.add(ADMITTED, admitted, this.#step)
@@ -139,8 +133,10 @@ export class QuotaActivity {
     const rows = [...names].map((key): CountRow => [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0])
     const keys = fitReport(rows.sort(mostDeniedFirst))
     const unlisted = rows.slice(keys.length).reduce((max, row) => Math.max(max, denialsIn(row)), 0)
-    // The sketches are shared by all quotas, but no key has more denials than its quota.
-    return { keys, keyError: Math.min(denied.error + shadow.error + unlisted, denialsIn(this.#rowOf(quota))) }
+    // The sketches are shared by all quotas, but only denials that no key is known to have can be missing.
+    const known = [...denied.counts.values(), ...shadow.counts.values()].reduce((sum, count) => sum + count, 0)
+    const unknown = Math.max(0, denialsIn(this.#rowOf(quota)) - known)
+    return { keys, keyError: Math.min(denied.error + shadow.error, unknown) + unlisted }
   }
 }
 

@@ -1,0 +1,35 @@
+/** Counts the takes that this process decides locally, until the next draw or usage report carries the counts along. */
+
+import { LIMITS } from '@leasehold/protocol'
+
+/** A member dates counts by their arrival, so older denials would look like a current shortage. */
+const STALE_MS = 60_000
+
+export class TakeTally {
+  admitted = 0
+  #denied = 0
+  #shadowDenied = 0
+  #firstDeniedMs = Number.NEGATIVE_INFINITY
+
+  /** The quota is exhausted or paused. In shadow mode, the caller also counts the admission. */
+  countDenial(isShadow: boolean, nowMs: number): void {
+    this.#dropStale(nowMs)
+    if (this.#denied + this.#shadowDenied === 0) this.#firstDeniedMs = nowMs
+    if (isShadow) this.#shadowDenied++
+    else this.#denied++
+  }
+
+  /** Returns the counts and starts over. They are lost if their request is, and so never counted twice. */
+  drain(nowMs: number): { admitted: number; denied: number; shadowDenied: number } {
+    this.#dropStale(nowMs)
+    const counts = { admitted: cap(this.admitted), denied: cap(this.#denied), shadowDenied: cap(this.#shadowDenied) }
+    this.admitted = this.#denied = this.#shadowDenied = 0
+    return counts
+  }
+
+  #dropStale(nowMs: number): void {
+    if (nowMs - this.#firstDeniedMs > STALE_MS) this.#denied = this.#shadowDenied = 0
+  }
+}
+
+const cap = (count: number): number => Math.min(count, LIMITS.quotaTokensMax)

@@ -1,0 +1,72 @@
+/** A member's counts of recent takes, and the reports of clients that decide takes locally. */
+import { ERRORS, OK, TAKE } from '@leasehold/protocol'
+import { type ActivityQuery, QUOTA_LIMITS as L, QuotaActivity } from '@leasehold/server/quota'
+import t from '#tap'
+import { Fleet } from './fleet.js'
+
+function start() {
+  const activity = new QuotaActivity(new Uint8Array(16))
+  const count = (code: number) => (quota: string, key: string | null, nowMs: number) =>
+    activity.countReply({ mode: TAKE.all, items: [{ quota, key, cost: 1 }] }, code, [], nowMs)
+  const report = (query: ActivityQuery, nowMs: number) => activity.report(query, nowMs, nowMs)
+  return { admit: count(OK), deny: count(ERRORS.QUOTA_EXCEEDED.wire), report }
+}
+
+const keysOf = (quota: string): ActivityQuery => ({ kind: 'keys', quota, key: null })
+
+t.test('a quota and its keys forget a denial at the same time, and a reused step starts empty', async (t) => {
+  const { admit, deny, report } = start()
+  deny('q', 'k', 1_000)
+  admit('q', 'k', 200_000)
+  const { series } = report({ kind: 'series', quota: 'q' }, 300_000)
+  t.strictSame([series!.denied.indexOf(1), series!.admitted.indexOf(1), series!.denied.length], [0, 40, 60])
+  t.strictSame(report(keysOf('q'), 329_999), { quotas: [['q', 1, 1, 0]], keys: [['k', 0, 1, 0]], keyError: 0 })
+  admit('q', 'k', 330_000)
+  t.strictSame(report(keysOf('q'), 330_000), { quotas: [['q', 2, 0, 0]], keys: [], keyError: 0 })
+  t.strictSame(report({ kind: 'denied', prefixes: [''] }, 330_000), { quotas: [] })
+  t.strictSame(report(keysOf('q'), 1e9).quotas, [['q', 0, 0, 0]])
+})
+
+t.test('in a flood of denied keys, counts are lower bounds within the error, and a report stays small', async (t) => {
+  const { deny, report } = start()
+  for (let at = 0; at < 3 * L.deniedKeyCounters; at++) {
+    deny('flood', `${at}`.padEnd(255, '\u0001'), 0)
+    if (at % 64 === 0) deny('flood', 'heavy', 0)
+  }
+  const flood = report(keysOf('flood'), 0)
+  const [key, , denied] = flood.keys![0]!
+  t.equal(key, 'heavy')
+  t.ok(denied <= 96 && denied + flood.keyError! >= 96 && flood.keyError! < 8)
+  t.ok(JSON.stringify(flood).length < L.activityReportBytesMax + 100)
+  t.equal(report(keysOf('other'), 0).keyError, 0, 'a quota without denials has no error')
+})
+
+t.test('the number of quotas with counts is limited, and the most denied of a prefix come first', async (t) => {
+  const { deny, report } = start()
+  for (let at = 0; at <= L.activityQuotasMax; at++) deny(`q${at}`, null, 0)
+  for (const quota of ['q9998', 'q9999', 'q9999']) deny(quota, null, 0)
+  t.strictSame(report({ kind: 'counts', quotas: ['q0', 'q1'] }, 0).quotas, [
+    ['q0', 0, 0, 0],
+    ['q1', 0, 1, 0],
+  ])
+  const names = report({ kind: 'denied', prefixes: ['q999'] }, 0).quotas.map(([name]) => name)
+  t.strictSame([names.slice(0, 3), names.length], [['q9999', 'q9998', 'q999'], 11])
+})
+
+for (const shadow of [false, true])
+  t.test(`a client reports the takes that it decides locally${shadow ? ' in shadow mode' : ''}`, async (t) => {
+    const fleet = await Fleet.of(1)
+    await fleet.set('q', { bandwidths: [{ tokens: 5, perMs: 86_400_000 }], shadow })
+    const quota = fleet.client().quota('q')
+    let rejected = 0
+    await fleet.until(quota.take(5))
+    await fleet.until(quota.take(1, { timeout: 500 }).catch(() => rejected++))
+    for (let at = 0; at < 20; at++) if (!quota.tryTake().ok) rejected++
+    await fleet.run(1_100)
+    // This one polls the member, and so carries the counts.
+    if (!quota.tryTake().ok) rejected++
+    await fleet.run(100)
+    t.equal(rejected, shadow ? 0 : 22)
+    const { admitted, denied, shadowDenied } = fleet.takesOf('q')
+    t.strictSame([admitted, denied, shadowDenied], shadow ? [23, 0, 22] : [1, 22, 0])
+  })
