@@ -331,14 +331,14 @@ t.test('quota top escapes keys that a terminal would interpret', async (t) => {
   t.match(await text('top', 'api'), {
     code: 0,
     out: [
-      'RATE/S  ERROR/S  KEY',
-      '40.0    0.3      203.0.113.7',
-      '39.0    0.3      日本',
-      '38.0    0.3      "a b"',
-      '37.0    0.3      "\\u001b[2J"',
-      '36.0    0.3      "\\u{202e}gnp"\n',
+      'RATE/S  ERROR/S  DENIED  WOULD-DENY  KEY',
+      '40.0    0.3      0       0           203.0.113.7',
+      '39.0    0.3      0       0           日本',
+      '38.0    0.3      0       0           "a b"',
+      '37.0    0.3      0       0           "\\u001b[2J"',
+      '36.0    0.3      0       0           "\\u{202e}gnp"\n',
     ].join('\n'),
-    err: 'all keys together: 200.0/s\n',
+    err: 'all keys together: 200.0/s; 0 admitted and 0 denied in the last 5 minutes\n',
   })
   t.match(await json('top', 'api', '--limit', '1'), { code: 0, body: { keys: keys.slice(0, 1), totalPerS: 200 } })
   service.top = () => {

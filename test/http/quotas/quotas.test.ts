@@ -303,6 +303,7 @@ t.test('the OpenAPI document describes all quota routes', async (t) => {
   t.same(Object.fromEntries(paths.map(([path, operations]) => [path, Object.keys(operations).sort().join()])), {
     '/v1/quotas/{name}': 'delete,get,put',
     '/v1/quotas': 'get',
+    '/v1/quotas/{name}/activity': 'get',
     '/v1/quotas/{name}/top': 'get',
     '/v1/quotas/{name}/usage': 'get',
     '/v1/quotas/{name}/take': 'post',

@@ -47,13 +47,13 @@ export function balanceText({ remaining, limit, resetMs }: Balance): string {
   return `${remaining} of ${limit} left${remaining < limit ? `, full in ${formatDuration(resetMs)}` : ''}`
 }
 
-/** A row for each rate and allowance. Empty if the response lists none, as for a single rate. */
+/** A row for each rate and allowance. Empty if the response lists none, as for a single rate. A rate has used what has not refilled yet. */
 export function limitsTable(limits: readonly LimitState[] | undefined, color: boolean): string {
   if (limits === undefined) return ''
   const rows = limits.map(({ name, kind, limit, used, remaining, resetMs, resetAtMs, exhausted }) => [
     `${kind} per ${name}`,
     String(limit),
-    String(used ?? '-'),
+    String(used ?? limit - remaining),
     `${remaining}${exhausted ? ' (exhausted)' : ''}`,
     resetMs === 0
       ? '-'

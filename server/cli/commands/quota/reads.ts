@@ -1,10 +1,11 @@
-/** `leasehold quota get | list | top | watch`: inspect quotas and their busiest keys. */
+/** `leasehold quota get | list | top | watch`: inspect quotas and their busiest or most denied keys. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import type { ApiResponse, HttpClient } from '../../api/http-client.js'
 import { type Listing, list, listFlags } from '../../api/pagination.js'
+import { failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command, type Io } from '../../framework/command.js'
 import { formatDuration, formatPairs, jsonLine, keyText, table } from '../../io/output.js'
@@ -18,6 +19,7 @@ import {
   ratesText,
   timeZoneOf,
 } from './format.js'
+import { listDenied, readActivity, takesText, warnOfMissing } from './takes.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const POLL_INTERVAL_MS = 1_000
@@ -26,21 +28,42 @@ const PLAN_NAMES_MAX = 5
 
 export const get = command({
   name: 'quota get',
-  summary: "show a quota's settings and available tokens",
+  summary: "show a quota's settings, available tokens and recent takes",
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const response = await connect(settings, io).request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
-    io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
+    const http = connect(settings, io)
+    const response = await http.request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
+    if (settings.json) return io.out(jsonLine(response))
+    const pairs = describeQuota(response.body)
+    const activity = await readActivity(http, name)
+    if (activity !== null && activity.takes.admitted + activity.takes.denied > 0)
+      pairs.push(['takes', takesText(activity.takes)])
+    io.out(formatPairs(pairs, io.color))
+    warnOfMissing(activity ?? {}, io)
   },
 })
 
 export const listQuotas = command({
   name: 'quota list',
-  summary: 'list quotas, sorted by name',
+  summary: 'list quotas, sorted by name or by recent denials',
   operands: [],
-  flags: listFlags,
-  run: ({ settings, io }) => list(QUOTAS, settings, io),
+  flags: {
+    order: {
+      type: 'string',
+      choices: ['name', 'denied'],
+      value: 'ORDER',
+      help: 'denied: list up to 100 quotas that denied takes in the last 5 minutes, most denied first',
+    },
+    ...listFlags,
+  },
+  validate: ({ order, after, all }) =>
+    failedChecks({
+      '--order denied cannot be combined with --after or --all': order === 'denied' && (after !== undefined || all),
+    }),
+  notes: ['WOULD-DENY counts the takes that were admitted only because the quota is in shadow mode.'],
+  run: ({ settings, io }) =>
+    settings.order === 'denied' ? listDenied(connect(settings, io), settings, io) : list(QUOTAS, settings, io),
 })
 
 const QUOTAS: Listing<Body<'Quota'>> = {
@@ -74,21 +97,42 @@ const pauseText = ({ pausedMs }: QuotaBody): string =>
 
 export const top = command({
   name: 'quota top',
-  summary: 'show the busiest keys of a per-key quota',
+  summary: 'show the busiest or most denied keys of a per-key quota',
   operands: [NAME],
   flags: {
     limit: { type: 'integer', min: 1, max: LIMITS.pageMax, default: 20, help: 'maximum number of keys' },
+    order: {
+      type: 'string',
+      choices: ['requested', 'denied'],
+      value: 'ORDER',
+      help: 'denied: list only keys that were denied, most denied first',
+    },
+    key: { type: 'string', format: 'quotaKey', value: 'KEY', help: 'show only this key' },
     ...clientFlags,
   },
-  notes: ['RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.'],
+  notes: [
+    'RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.',
+    'DENIED counts takes in the last 5 minutes. WOULD-DENY counts those that only shadow mode admitted.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
-    const path = quotaPath(name, `/top?limit=${settings.limit}`)
+    const { limit, order, key } = settings
+    const query = new URLSearchParams({ limit: String(limit), ...(order && { order }), ...(key && { key }) })
+    const path = quotaPath(name, `/top?${query}`)
     const response = await connect(settings, io).request<Body<'Top'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
-    const { keys, totalPerS } = response.body
-    const rows = keys.map(({ key, ratePerS, errorPerS }) => [formatRate(ratePerS), formatRate(errorPerS), keyText(key)])
-    io.out(table(['RATE/S', 'ERROR/S', 'KEY'], rows, io.color))
-    io.err(`all keys together: ${formatRate(totalPerS)}/s\n`)
+    // Servers up to 0.3.0 do not count takes.
+    const { keys, totalPerS, takes, deniedError } = response.body
+    const rows = keys.map((row) => [
+      formatRate(row.ratePerS),
+      formatRate(row.errorPerS),
+      String(row.denied ?? '-'),
+      String(row.shadowDenied ?? '-'),
+      keyText(row.key),
+    ])
+    io.out(table(['RATE/S', 'ERROR/S', 'DENIED', 'WOULD-DENY', 'KEY'], rows, io.color))
+    io.err(`all keys together: ${formatRate(totalPerS)}/s${takes === undefined ? '' : `; ${takesText(takes)}`}\n`)
+    if (deniedError > 0) io.err(`so many keys are denied that each count may be up to ${deniedError} too low\n`)
+    warnOfMissing(response.body, io)
   },
 })
 

@@ -1,0 +1,162 @@
+/** Counts of admitted and denied takes over HTTP, on three in-memory members that ask each other. */
+import { type App, type AskPeers, createHttp } from '@leasehold/server/http'
+import { silent } from '@leasehold/server/ports'
+import { createQuotas } from '@leasehold/server/quota'
+import t from '#tap'
+import { startCluster } from '../../replica/support/cluster.js'
+import { seeded } from '../../support/random.js'
+import '../../support/schema-cache.js'
+import { createChecker } from '../support/request.js'
+
+const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000 }] })
+
+const cluster = await startCluster(3)
+const apps: App[] = []
+/** The index of a member that ignores the question about takes, as 0.3.0 does. */
+let older = -1
+for (const [at, { replica, clock }] of cluster.members.entries()) {
+  const ports = { replica, clock, random: seeded(at + 1), telemetry: silent }
+  const askPeers: AskPeers = async ({ quotas, ...window }) =>
+    apps.flatMap((app, other) =>
+      other === at ? [] : [app.activity({ ...window, ...(quotas && other !== older && { quotas }) })],
+    )
+  apps.push(await createHttp({ ...ports, quotas: createQuotas(ports), askPeers, info: { version: '0' } }))
+}
+const checkResponse = createChecker((await cluster.until(apps[0]!.inject('/openapi.json'))).json())
+let requests = 0
+
+/** Sends each request to the next member, and checks the response against the OpenAPI document. */
+async function api(method: 'GET' | 'PUT' | 'POST', path: string, payload?: object, at = requests++ % 3) {
+  const url = `/v1/quotas${path}`
+  const response = await cluster.until(apps[at]!.inject({ method, url, ...(payload && { payload }) }))
+  const [status, body] = [response.statusCode, response.json()]
+  const wrong = checkResponse(method, url, status, `${response.headers['content-type']}`.split(';')[0]!, body)
+  if (wrong !== null) throw new Error(wrong)
+  return { status, body }
+}
+
+async function create(quotas: Record<string, object>): Promise<void> {
+  for (const [name, spec] of Object.entries(quotas)) await api('PUT', `/${name}`, spec)
+}
+
+async function take(times: number, quota: string, body: object = {}): Promise<void> {
+  for (let at = 0; at < times; at++) await api('POST', `/${quota}/take`, body)
+}
+
+const takesOf = async (quota: string, at?: number) =>
+  Object.values((await api('GET', `/${quota}/activity`, undefined, at)).body.takes)
+
+async function keysOf(quota: string, query = 'order=denied') {
+  const { keys } = (await api('GET', `/${quota}/top?${query}`)).body
+  return keys.map(({ key, denied, shadowDenied }: Record<string, unknown>) => [key, denied, shadowDenied])
+}
+
+t.test('every member reports the takes of all, and peeks do not count', async (t) => {
+  await create({ a: { ...perDay(3), perKey: true } })
+  await take(9, 'a', { key: 'often' })
+  await take(2, 'a', { key: 'large', cost: 3 })
+  await take(1, 'a', { key: 'fine' })
+  await take(2, 'a', { key: 'often', peek: true })
+  await cluster.advance(1_500)
+  for (const at of [0, 1, 2]) t.strictSame(await takesOf('a', at), [5, 7, 0])
+  t.strictSame(await keysOf('a'), [
+    ['often', 6, 0],
+    ['large', 1, 0],
+  ])
+  t.strictSame(await keysOf('a', 'order=denied&limit=1'), [['often', 6, 0]])
+  t.strictSame(await keysOf('a', ''), [
+    ['often', 6, 0],
+    ['large', 1, 0],
+    ['fine', 0, 0],
+  ])
+  t.strictSame(await keysOf('a', 'key=large'), [['large', 1, 0]])
+  t.strictSame(await keysOf('a', 'key=unknown'), [['unknown', 0, 0]])
+})
+
+t.test('allowances, blocks, pauses and takes that cannot wait long enough are denials', async (t) => {
+  await create({ b: { allowances: [{ tokens: 1, per: 'month' }], perKey: true }, b2: { ...perDay(1), perKey: true } })
+  await take(4, 'b', { key: 'spent' })
+  await api('PUT', '/b/blocks/blocked', { durationMs: 60_000 })
+  await cluster.advance(200)
+  await take(2, 'b', { key: 'blocked' })
+  await api('PUT', '/b/pause', { durationMs: 60_000 })
+  await cluster.advance(200)
+  await take(1, 'b', { key: 'paused' })
+  t.strictSame(await keysOf('b'), [
+    ['spent', 3, 0],
+    ['blocked', 2, 0],
+    ['paused', 1, 0],
+  ])
+  t.strictSame(await takesOf('b'), [1, 6, 0])
+  await take(3, 'b2', { key: 'k', waitMs: 100 })
+  t.strictSame(await takesOf('b2'), [1, 2, 0])
+})
+
+t.test('a take from several quotas is denied only for the item that lacks tokens', async (t) => {
+  await create({ c: perDay(100), c2: { ...perDay(2), perKey: true } })
+  const items = [{ quota: 'c' }, { quota: 'c2', key: 'innocent' }, { quota: 'c2', key: 'short', cost: 2 }]
+  for (const status of [200, 429]) t.equal((await api('POST', '/take', { items }, 0)).status, status)
+  t.strictSame(
+    [await takesOf('c'), await takesOf('c2')],
+    [
+      [1, 0, 0],
+      [2, 1, 0],
+    ],
+  )
+  t.strictSame(await keysOf('c2'), [['short', 1, 0]])
+})
+
+t.test('a shadow quota counts what it would have denied apart', async (t) => {
+  const shadow = { perKey: true, shadow: true }
+  await create({ d: { ...perDay(1), ...shadow }, d2: { allowances: [{ tokens: 1, per: 'month' }], ...shadow } })
+  for (const quota of ['d', 'd2']) {
+    await take(4, quota, { key: 'k' })
+    t.strictSame([await takesOf(quota), await keysOf(quota)], [[4, 0, 3], [['k', 0, 3]]])
+  }
+})
+
+t.test('series add up to the counts, and spending includes descendants', async (t) => {
+  await create({ e: perDay(100), e2: { ...perDay(10), parent: 'e' } })
+  await take(3, 'e2', { cost: 5 })
+  await cluster.advance(11_000)
+  const sums = async (quota: string) => {
+    const { series, stepMs } = (await api('GET', `/${quota}/activity`)).body
+    return Object.values<number[]>(series).map((rates) => Math.round((rates.reduce((a, b) => a + b) * stepMs) / 1_000))
+  }
+  t.strictSame(
+    [await sums('e2'), await sums('e')],
+    [
+      [2, 1, 0, 10],
+      [0, 0, 0, 10],
+    ],
+  )
+})
+
+t.test('the list has the quotas with denials, and the admissions of members that denied nothing', async (t) => {
+  await create({ f1: { ...perDay(1), perKey: true }, f2: perDay(1), f3: perDay(9), f4: { ...perDay(1), shadow: true } })
+  for (const [at, key] of ['x', 'y', 'z'].entries()) await api('POST', '/f1/take', { key }, at)
+  await api('POST', '/f1/take', { key: 'x' }, 0)
+  await take(3, 'f2')
+  await take(1, 'f3')
+  await take(6, 'f4')
+  const list = async (query = '') => (await api('GET', `?order=denied&prefix=f${query}`, undefined, 0)).body
+  const rows = ({ quotas }: { quotas: { name: string; takes: object }[] }) =>
+    quotas.map(({ name, takes }) => [name, ...Object.values(takes)])
+  t.strictSame(rows(await list()), [
+    ['f2', 1, 2, 0],
+    ['f1', 3, 1, 0],
+    ['f4', 6, 0, 5],
+  ])
+  t.strictSame(rows(await list('&limit=1')), [['f2', 1, 2, 0]])
+  t.equal((await list()).missingMembers, undefined)
+  older = 2
+  await cluster.advance(1_000)
+  t.strictSame((await list()).missingMembers, [cluster.members[2]!.replica.status.memberId])
+  older = -1
+})
+
+t.test('invalid queries are rejected', async (t) => {
+  for (const path of ['?order=denied&after=a', '?order=x', '/a/top?order=name', '/a/top?key=', '/c/top?order=denied'])
+    t.equal((await api('GET', path)).status, 400, path)
+  t.equal((await api('GET', '/none/activity')).status, 404)
+})
