@@ -30,16 +30,27 @@ type Poll = readonly [resource: string, intervalMs?: number]
 
 /** Keep in step with the `usePoll` calls in console/. */
 const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => ({
-  overview: [['cluster'], ['cluster/activity', 6_000], ['history?order=newest&limit=16', 15_000]],
+  overview: [
+    ['cluster'],
+    ['cluster/activity', 6_000],
+    ['quotas?order=denied&limit=6', 6_000],
+    ['history?order=newest&limit=16', 15_000],
+  ],
   leases: [['leases?limit=50']],
   'one lease': [
     ['leases/job-0'],
     ['leases/job-0/waiters?limit=8'],
     [`leases/job-0/history?after=${cursor}&limit=1000`],
   ],
-  quotas: [['quotas?limit=50']],
-  'one per-key quota': [['quotas/q0'], ['quotas/q0/top?limit=10'], ['quotas/q0/blocks?limit=20', 6_000]],
-  'one shared quota': [['quotas/q1'], ['quotas/q1/usage']],
+  quotas: [['quotas?limit=50'], ['quotas?order=denied&limit=11', 6_000]],
+  'one per-key quota': [
+    ['quotas/q0'],
+    ['quotas/q0/top?limit=10'],
+    ['quotas/q0/top?order=denied&limit=10'],
+    ['quotas/q0/activity', 5_000],
+    ['quotas/q0/blocks?limit=20', 6_000],
+  ],
+  'one shared quota': [['quotas/q1'], ['quotas/q1/usage'], ['quotas/q1/activity', 5_000]],
   pools: [['pools?limit=25']],
   // The blast radius is read again only if the selection or the pool changes.
   'one pool': [['pools/p'], ['pools/p/workers'], ['pools/p/blast-radius?zone=zone-0', 60_000]],

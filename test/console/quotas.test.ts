@@ -24,16 +24,17 @@ t.test('the tree lists each quota once, below its parent if that is on the page'
   t.strictSame([[], ['a/x'], ['a/x', 'a/y'], ['a', 'b']].map(model.commonPrefix), ['', 'a/x', 'a/', ''])
 })
 
-t.test('a key is over its limit if even its lowest possible rate exceeds the slowest bandwidth', async (t) => {
+t.test('a limit lists its bandwidths, and an unknown plan falls back to those of the quota', async (t) => {
   const bandwidths = [per(100, 1_000), per(600, 60_000), per(500, 10_000)]
   const api = quota('api', { bandwidths, plans: { pro: { bandwidths: [per(50, 1_000)] } } })
-  const over = (ratePerS: number, more = {}) => model.isOverLimit(api, { key: 'k', ratePerS, errorPerS: 0, ...more })
   t.equal(model.formatLimit(bandwidths), '100/s, 600/min, 500/10 s')
-  t.strictSame([over(10), over(11), over(11, { errorPerS: 2 })], [false, true, false])
-  t.strictSame([over(11, { plan: 'pro' }), over(11, { plan: 'constructor' })], [false, true])
+  t.strictSame(
+    ['pro', 'constructor'].map((plan) => model.sustainedPerS(model.planOf(api, plan).bandwidths)),
+    [50, 10],
+  )
 })
 
-t.test('a plan shows its rates and allowances, and one without rates is never over them', async (t) => {
+t.test('a plan shows its rates and allowances', async (t) => {
   const free = { bandwidths: [], allowances: [{ tokens: 0, per: 'day' }] } as const
   const pro = { bandwidths: [per(60, 60_000)], allowances: [{ tokens: 1_000, per: 'month' }] } as const
   t.strictSame([free, pro].map(model.formatPlan), ['0 per calendar day', '60/min, 1,000 per calendar month'])
@@ -42,7 +43,6 @@ t.test('a plan shows its rates and allowances, and one without rates is never ov
     true,
     true,
   ])
-  t.equal(model.isOverLimit(quota('q', free), { key: 'k', ratePerS: 1e9, errorPerS: 0 }), false)
 })
 
 t.test('the ticks of a chart show seconds if they are less than a minute apart', async (t) => {

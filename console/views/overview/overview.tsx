@@ -7,6 +7,7 @@ import { formatCount, formatDuration, formatNumber, formatTime, visible } from '
 import { Card, Page, Stat, Stats } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
+import { ThrottledQuotas } from '../quotas/throttled.js'
 import type { Activity, Cluster } from './cluster.js'
 import { type Finding, findingsOf } from './health.js'
 import { Members } from './members.js'
@@ -38,6 +39,7 @@ function Status(): JSX.Element {
         <>
           <Findings findings={findingsOf(cluster, activity.data).filter(({ tone }) => isCurrent || tone !== 'good')} />
           <Figures cluster={cluster} />
+          <ThrottledQuotas />
           <Loaded poll={activity}>{(data) => <Rates activity={data} />}</Loaded>
           <Members cluster={cluster} self={activity.data?.member} isCurrent={status.error === undefined} />
         </>

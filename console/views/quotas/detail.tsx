@@ -41,8 +41,12 @@ export function QuotaDetail({ name, params }: ViewProps & { name: string }): JSX
                 <span aria-live="off">The pause ends in {formatDuration(quota.pausedMs)}.</span>
               </Notice>
             )}
-            {quota.shadow && <Notice tone="info">In shadow mode, takes over the limit are still admitted.</Notice>}
-            {quota.perKey ? <PerKeyQuota quota={quota} params={params} /> : <SharedQuota quota={quota} poll={poll} />}
+            {quota.shadow && (
+              <Notice tone="info">
+                In shadow mode, takes over the limit are admitted, and counted as “would be denied”.
+              </Notice>
+            )}
+            {quota.perKey ? <PerKeyQuota quota={quota} params={params} /> : <SharedQuota quota={quota} />}
           </>
         )}
       </Loaded>

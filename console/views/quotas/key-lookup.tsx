@@ -1,30 +1,22 @@
-/** Looks up one key of a per-key quota: its remaining tokens, plan and block. A lookup takes no tokens. */
+/** Looks up one key of a per-key quota: its denials, limits, plan and block. A lookup takes no tokens. */
 import type { Body } from '@leasehold/server/bodies'
 import { Fragment, type JSX } from 'preact'
-import { ApiError, path, request } from '../../api/request.js'
+import { ApiError, path, query, request } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { setParams } from '../../app/route.js'
-import { formatDuration, formatNumber, visible } from '../../ui/format.js'
+import { formatDuration, formatNumber, formatTime, visible } from '../../ui/format.js'
 import { Card, Empty } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Badge } from '../../ui/notice.js'
 import { Search } from '../../ui/search.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, ResetAction } from './actions.js'
-import { fitsInPath, formatPlan, hasAllowances, planOf, type Quota } from './model.js'
-import { Level, QuotaLink } from './parts.js'
+import { fitsInPath, formatPlan, hasAllowances, planOf, type Quota, type Top } from './model.js'
+import { DenialBadges, Level, QuotaLink } from './parts.js'
 
 type KeyState = Body<'KeyState'>
 
-export function KeyLookup({
-  quota,
-  quotaKey,
-  isTopKey,
-}: {
-  quota: Quota
-  quotaKey: string | undefined
-  isTopKey: boolean
-}): JSX.Element {
+export function KeyLookup({ quota, quotaKey }: { quota: Quota; quotaKey: string | undefined }): JSX.Element {
   return (
     <Card title="Look up a key">
       <div class="quota-lookup">
@@ -35,11 +27,8 @@ export function KeyLookup({
           value={quotaKey}
           onChange={(key) => setParams({ key })}
         />
-        {!quotaKey && (
-          <Empty title="Is a customer being limited?">Type their key, or select one of the top keys.</Empty>
-        )}
-        {quotaKey &&
-          (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey, isTopKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
+        {!quotaKey && <Empty title="Is a customer being limited?">Type their key, or select one from a list.</Empty>}
+        {quotaKey && (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
       </div>
     </Card>
   )
@@ -50,17 +39,26 @@ interface Props {
   readonly quotaKey: string
 }
 
-function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.Element {
+function Key({ quota, quotaKey }: Props): JSX.Element {
   const { name } = quota
   const poll = usePoll<KeyState>(path`quotas/${name}/keys/${quotaKey}`)
+  const top = usePoll<Top>(path`quotas/${name}/top` + query({ key: quotaKey })).data
+  const recent = top?.keys[0]
+  const isIdle =
+    recent !== undefined && recent.ratePerS <= recent.errorPerS && recent.denied + recent.shadowDenied === 0
   const redirect = quota.keys.find(([key]) => key === quotaKey)?.[1]
   // Every string is a valid key with a full bucket, so a typo would look like a healthy customer.
-  const isUnused = !isTopKey && redirect === undefined && poll.data !== undefined && looksUnused(poll.data)
+  const isUnused = isIdle && redirect === undefined && poll.data !== undefined && looksUnused(poll.data)
   return (
     <Loaded poll={poll}>
       {({ remaining, limit, resetMs, limits = [], plan, anchor, blockedMs, pausedMs }) => (
         <>
           <dl>
+            <dt>Denials</dt>
+            <dd>
+              {recent === undefined ? '…' : <DenialBadges {...recent} error={top!.deniedError} />}
+              <span class="muted">in the last 5 minutes</span>
+            </dd>
             <dt>Remaining</dt>
             <dd>
               {blockedMs !== undefined && <Badge tone="bad">Blocked for {formatDuration(blockedMs)}</Badge>}
@@ -68,20 +66,23 @@ function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.
               {(blockedMs ?? pausedMs) === undefined && isUnused && (
                 <>
                   <Badge>No sign of use</Badge>
-                  <span class="muted">It has all its tokens, and it is not a top key. Check the spelling.</span>
+                  <span class="muted">It has all its tokens, and no recent takes are known. Check the spelling.</span>
                 </>
               )}
               {(blockedMs ?? pausedMs) === undefined && !isUnused && (
                 <>
                   <Level tokens={remaining} burst={limit} />
-                  {resetMs > 0 && limits.length === 0 && <span class="muted">full in {formatDuration(resetMs)}</span>}
+                  {limits.length === 0 && <Usage {...{ remaining, limit, resetMs }} />}
                 </>
               )}
             </dd>
             {limits.map((one) => (
               <Fragment key={one.name}>
                 <dt>{one.kind === 'rate' ? `Rate per ${one.name}` : `This ${one.name}`}</dt>
-                <Limit {...one} />
+                <dd>
+                  <Level tokens={one.remaining} burst={one.limit} />
+                  <Usage {...one} />
+                </dd>
               </Fragment>
             ))}
             {anchor !== undefined && (
@@ -115,15 +116,13 @@ function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.
 const looksUnused = ({ plan, anchor, remaining, limit, limits = [] }: KeyState): boolean =>
   plan === null && anchor === undefined && remaining >= limit && limits.every(({ used }) => !used)
 
-function Limit({ remaining, limit, resetMs, used }: Body<'LimitState'>): JSX.Element {
-  const time = formatDuration(resetMs)
-  return (
-    <dd>
-      <Level tokens={remaining} burst={limit} />
-      {used !== undefined && <span class="muted">{`${formatNumber(used)} used, resets in ${time}`}</span>}
-      {used === undefined && resetMs > 0 && <span class="muted">full in {time}</span>}
-    </dd>
-  )
+type UsageProps = Pick<Body<'LimitState'>, 'remaining' | 'limit' | 'resetMs' | 'used' | 'resetAtMs'>
+
+/** A rate has used the tokens that have not refilled yet. Only an allowance resets at a fixed time. */
+function Usage({ remaining, limit, resetMs, used = limit - remaining, resetAtMs }: UsageProps): JSX.Element {
+  const wait = formatDuration(resetMs)
+  const reset = resetAtMs === undefined ? `, full in ${wait}` : `, resets in ${wait} (${formatTime(resetAtMs)})`
+  return <span class="muted">{`${formatNumber(used)} used${resetMs > 0 ? reset : ''}`}</span>
 }
 
 /** A key that cannot be in a path is read with a peek, which has the key in its body. */

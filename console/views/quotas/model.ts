@@ -7,6 +7,8 @@ import { formatDuration, formatNumber } from '../../ui/format.js'
 export type Quota = Body<'Quota'>
 export type QuotaPage = ListPage<'quotas'>
 export type TopKey = Top['keys'][number]
+export type QuotaActivity = Body<'QuotaActivity'>
+export type Denials = Pick<TopKey, 'denied' | 'shadowDenied'>
 export type Top = Body<'Top'>
 
 const PERIODS: Readonly<Record<number, string>> = { 1000: 's', 60000: 'min', 3600000: 'h', 86400000: 'day' }
@@ -37,9 +39,9 @@ export const burstOf = (bandwidths: readonly Bandwidth[]): number => Math.min(..
 export const planOf = (quota: Quota, plan: string | null = null): QuotaPlan =>
   plan !== null && Object.hasOwn(quota.plans ?? {}, plan) ? quota.plans![plan]! : quota
 
-/** Whether a key certainly requests more than its assigned plan, or else the quota's own limit, sustains. */
-export const isOverLimit = (quota: Quota, { ratePerS, errorPerS, plan }: TopKey): boolean =>
-  ratePerS - errorPerS > sustainedPerS(planOf(quota, plan).bandwidths)
+/** When each step of the series ended. */
+export const timesOf = ({ endAt, stepMs, series: { admitted } }: QuotaActivity): number[] =>
+  admitted.map((_, index) => Date.parse(endAt) - (admitted.length - 1 - index) * stepMs)
 
 /** A saturated bucket keeps refilling, so it is rarely seen at exactly zero. */
 const EXHAUSTED_FRACTION = 0.05

@@ -5,7 +5,7 @@ import { formatNumber } from '../../ui/format.js'
 import { Meter } from '../../ui/layout.js'
 import { Badge } from '../../ui/notice.js'
 import { Text } from '../../ui/text.js'
-import { burstOf, isExhausted, type Quota } from './model.js'
+import { burstOf, type Denials, isExhausted, type Quota } from './model.js'
 
 export function QuotaLink({ name }: { name: string }): JSX.Element {
   return (
@@ -23,6 +23,19 @@ export function QuotaBadges({ quota }: { quota: Quota }): JSX.Element | null {
     quota.shadow && <Badge>Shadow</Badge>,
   ]
   return badges.some(Boolean) ? <span class="quota-badges">{badges}</span> : null
+}
+
+/** `error` is the most by which the counts may be too low. */
+export function DenialBadges({ denied, shadowDenied, error = 0 }: Denials & { error?: number }): JSX.Element {
+  const count = (takes: number): string => `${formatNumber(takes)}${error > 0 ? '+' : ''}`
+  if (denied + shadowDenied === 0)
+    return <span class="muted">{error > 0 ? `At most ${formatNumber(error)}` : 'None'}</span>
+  return (
+    <span class="quota-badges">
+      {denied > 0 && <Badge tone="bad">{count(denied)} denied</Badge>}
+      {shadowDenied > 0 && <Badge tone="warn">{count(shadowDenied)} would be denied</Badge>}
+    </span>
+  )
 }
 
 export function Level({ tokens, burst, isPaused }: { tokens: number; burst: number; isPaused?: boolean }): JSX.Element {

@@ -1,10 +1,9 @@
-/** A per-key quota: which keys request the most, which are over their limit or blocked, and its plans. */
+/** A per-key quota: which keys are denied, request the most or are blocked, and its plans. */
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { href, type ViewProps } from '../../app/route.js'
-import { Chart } from '../../ui/chart.js'
 import { formatDuration, formatNumber } from '../../ui/format.js'
 import { Card, Empty, Meter } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
@@ -13,18 +12,9 @@ import { Pager, Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, useMayControl } from './actions.js'
 import { KeyLookup } from './key-lookup.js'
-import {
-  burstOf,
-  formatPlan,
-  formatRate,
-  hasAllowances,
-  isOverLimit,
-  planOf,
-  type Quota,
-  type Top,
-  type TopKey,
-} from './model.js'
-import { SPAN_MS_MIN, useSamples } from './use-samples.js'
+import { burstOf, formatPlan, formatRate, hasAllowances, planOf, type Quota, type Top, type TopKey } from './model.js'
+import { DenialBadges } from './parts.js'
+import { Takes, useActivity } from './takes.js'
 
 const TOP_KEYS = 10
 const BLOCKS = { pageSize: 20, intervalMs: 6_000 }
@@ -33,35 +23,35 @@ type Blocks = Body<'Blocks'>
 
 export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JSX.Element {
   const top = usePoll<Top>(path`quotas/${quota.name}/top?limit=${TOP_KEYS}`)
-  const total = useSamples(top, ({ totalPerS }) => totalPerS)
-  const over = useSamples(top, ({ keys }) =>
-    keys.reduce((sum, key) => sum + (isOverLimit(quota, key) ? key.ratePerS : 0), 0),
+  const denied = usePoll<Top>(path`quotas/${quota.name}/top?order=denied&limit=${TOP_KEYS}`)
+  const activity = useActivity(quota.name)
+  const noTakes = (
+    <Empty title="No recent takes" command={`leasehold quota take ${quota.name} --key customer-1`}>
+      Keys appear here once they request tokens.
+    </Empty>
   )
   return (
     <>
-      <Card title="Top keys" note="Tokens requested, admitted or not, averaged over about a minute">
-        <Loaded poll={top}>{(data) => <TopKeys quota={quota} top={data} />}</Loaded>
+      <Card title="Most denied keys" note="Takes in the last 5 minutes">
+        <Loaded poll={denied}>
+          {(data) =>
+            data.keys.length === 0 ? (
+              <NoDeniedKeys top={data} />
+            ) : (
+              <Keys label="Most denied keys" quota={quota} top={data} />
+            )
+          }
+        </Loaded>
       </Card>
       <div class="columns">
-        <Card title="Requested" note="Since this page was opened">
-          <Chart
-            label="Tokens requested per second"
-            unit="/s"
-            height={140}
-            times={total.times}
-            spanMs={SPAN_MS_MIN}
-            series={[
-              { label: 'All keys', tone: 'info', style: 'area', values: total.values },
-              { label: 'Top keys over their limit', tone: 'bad', style: 'dashed', values: over.values },
-            ]}
-          />
-        </Card>
-        <KeyLookup
-          quota={quota}
-          quotaKey={params.key}
-          isTopKey={top.data?.keys.some(({ key }) => key === params.key) ?? false}
-        />
+        <Takes quota={quota} poll={activity} />
+        <KeyLookup quota={quota} quotaKey={params.key} />
       </div>
+      <Card title="Busiest keys" note="Tokens requested, admitted or not, averaged over about a minute">
+        <Loaded poll={top}>
+          {(data) => (data.keys.length === 0 ? noTakes : <Keys label="Busiest keys" quota={quota} top={data} />)}
+        </Loaded>
+      </Card>
       <div class="columns">
         <Plans quota={quota} />
         <BlockedKeys name={quota.name} after={params.after} />
@@ -79,24 +69,33 @@ function KeyLink({ name, quotaKey }: { name: string; quotaKey: string }): JSX.El
   )
 }
 
-function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }): JSX.Element {
+function NoDeniedKeys({ top: { takes } }: { top: Top }): JSX.Element {
+  const isSpread = takes.denied + takes.shadowDenied > 0
+  return <p class="muted">{isSpread ? 'So many keys were denied that none stands out.' : 'No key was denied.'}</p>
+}
+
+function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }): JSX.Element {
   const { name } = quota
+  const { keys, totalPerS, deniedError } = top
   const mayControl = useMayControl(name)
-  if (keys.length === 0)
-    return (
-      <Empty title="No recent takes" command={`leasehold quota take ${name} --key customer-1`}>
-        Keys appear here once they request tokens.
-      </Empty>
-    )
   const share = ({ ratePerS }: TopKey): number => Math.min(1, ratePerS / totalPerS || 0)
   return (
     <Table
-      label="Top keys"
+      label={label}
       rows={keys}
       rowKey={({ key }) => key}
       columns={[
         { title: 'Key', cell: ({ key }) => <KeyLink name={name} quotaKey={key} /> },
-        { title: 'State', cell: (row) => <KeyBadge quota={quota} row={row} /> },
+        {
+          title: 'Denials',
+          cell: (row) => (
+            <span class="quota-badges">
+              <DenialBadges {...row} error={deniedError} />
+              {row.blockedMs !== undefined && <Badge tone="bad">Blocked</Badge>}
+              {quota.pausedMs !== undefined && <Badge tone="bad">Paused</Badge>}
+            </span>
+          ),
+        },
         { title: 'Requested', cell: ({ ratePerS }) => formatRate(ratePerS) },
         {
           title: 'Limit',
@@ -107,9 +106,9 @@ function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }
           ),
         },
         {
-          title: 'Share',
+          title: 'Share of requests',
           cell: (row) => (
-            <Meter fraction={share(row)} tone={isOverLimit(quota, row) ? 'bad' : 'info'}>
+            <Meter fraction={share(row)} tone="info">
               {Math.round(100 * share(row))}%
             </Meter>
           ),
@@ -122,19 +121,6 @@ function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }
       ]}
     />
   )
-}
-
-function KeyBadge({ quota, row }: { quota: Quota; row: TopKey }): JSX.Element {
-  if (row.blockedMs !== undefined) return <Badge tone="bad">Blocked</Badge>
-  if (quota.pausedMs !== undefined) return <Badge tone="bad">Paused</Badge>
-  if (!isOverLimit(quota, row)) {
-    // The top keys have only rates, and a key may have used up its allowance.
-    if (!hasAllowances(quota)) return <Badge tone="good">Within limit</Badge>
-    return <Badge>{planOf(quota, row.plan).bandwidths.length > 0 ? 'Within rate' : 'No rate limit'}</Badge>
-  }
-  // The takes of a key without an assigned plan may name one, which the API does not report.
-  const isCertain = row.plan !== undefined || Object.keys(quota.plans ?? {}).length === 0
-  return <Badge tone="bad">{isCertain ? 'Over limit' : 'Over default limit'}</Badge>
 }
 
 function Plans({ quota }: { quota: Quota }): JSX.Element {

@@ -10,6 +10,7 @@ import { Pager, Table } from '../../ui/table.js'
 import { QuotaDetail } from './detail.js'
 import { formatPlan, type QuotaPage, type TreeRow, toTree } from './model.js'
 import { QuotaBadges, QuotaLevel, QuotaLink } from './parts.js'
+import { ThrottledQuotas } from './throttled.js'
 
 const PAGE_SIZE = 50
 
@@ -24,7 +25,8 @@ function QuotaList({ params: { prefix, after } }: ViewProps): JSX.Element {
   )
   return (
     <Page title="Quotas" actions={search}>
-      <Card title="Rate limits" note="Open a per-key quota to see which keys are being limited">
+      <ThrottledQuotas limit={10} prefix={prefix} />
+      <Card title="Rate limits" note="Open a per-key quota to see which keys are denied">
         <Loaded poll={poll}>
           {({ quotas, next }) => (
             <>

@@ -10,6 +10,7 @@ const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000 }
 const card = (page: Page, name: string) => page.getByRole('region', { name, exact: true })
 const row = (page: Page, table: string, hasText: string) =>
   page.getByRole('table', { name: table }).getByRole('row').filter({ hasText })
+const listed = (page: Page) => card(page, 'Rate limits').locator('td a')
 
 export async function sharedQuotas(t: Test, fixture: ConsoleFixture): Promise<void> {
   const { client } = fixture
@@ -20,11 +21,7 @@ export async function sharedQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await client.setQuota('q.child', { ...perDay(100), parent: 'q.root', weight: 7, guaranteedPercent: 30 })
   await client.admit('q.child', null, 100)
   await row(page, 'Quotas', 'q.child').getByText('Exhausted').waitFor()
-  t.strictSame(
-    await page.locator('td a').allInnerTexts(),
-    ['q.other', 'q.root', 'q.child'],
-    'a child follows its parent',
-  )
+  t.strictSame(await listed(page).allInnerTexts(), ['q.other', 'q.root', 'q.child'], 'a child follows its parent')
   t.match(await row(page, 'Quotas', 'q.other').innerText(), /5\/day.*Shadow/s)
   await fixture.audit(t, page)
 
@@ -57,13 +54,13 @@ export async function sharedQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   const names = Array.from({ length: 51 }, (_, index) => `qp.${100 + index}`)
   await Promise.all(names.map((name) => client.setQuota(name, perDay(1))))
   await page.evaluate('location.hash = "#/quotas?prefix=qp."')
-  await page.locator('td a', { hasText: names[0]! }).waitFor()
-  t.strictSame(await page.locator('td a').allTextContents(), names.slice(0, 50))
+  await listed(page).getByText(names[0]!).waitFor()
+  t.strictSame(await listed(page).allTextContents(), names.slice(0, 50))
   await page.locator('button', { hasText: 'Next page' }).click()
   await page.locator('td a', { hasText: names[50]! }).waitFor()
-  t.strictSame(await page.locator('td a').allTextContents(), names.slice(50), 'the next page has the rest')
+  t.strictSame(await listed(page).allTextContents(), names.slice(50), 'the next page has the rest')
   await page.goBack()
-  await page.locator('td a', { hasText: names[0]! }).waitFor()
+  await listed(page).getByText(names[0]!).waitFor()
 
   await fixture.open('#/quotas', { role: [{ prefix: 'q.child', verbs: ['quota:read'] }] })
   t.match(await row(page, 'Quotas', 'q.child').innerText(), /child of q\.root/, 'an unreadable parent is named')
@@ -79,14 +76,15 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await page.getByText('No recent takes').waitFor()
   for (const key of [HOSTILE, LONGEST, 'paying']) await client.admit('qk/api', key, 10)
   await client.admit('qk/api', '..', 3)
+  await client.admit('qk/api', HOSTILE)
   await pollNow(page)
-  await row(page, 'Top keys', HOSTILE).getByText('Over default limit').waitFor()
-  await row(page, 'Top keys', 'paying').getByText('Within limit').waitFor()
+  await row(page, 'Busiest keys', HOSTILE).getByText('1 denied').waitFor()
+  await row(page, 'Busiest keys', 'paying').getByText('None').waitFor()
 
   const lookup = card(page, 'Look up a key')
   await lookup.getByRole('searchbox').fill('payign')
   await lookup.getByText('No sign of use').waitFor()
-  await page.getByRole('link', { name: HOSTILE }).press('Enter')
+  await card(page, 'Most denied keys').getByRole('link', { name: HOSTILE }).press('Enter')
   await lookup.getByText(/^0 of 10$/).waitFor()
   t.equal(new URLSearchParams(page.url().split('?')[1]).get('key'), HOSTILE, 'the key is in the URL')
   await confirmAction(page, 'Reset', HOSTILE)
@@ -94,7 +92,7 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await lookup.getByText('10 of 10').waitFor()
   await confirmAction(page, 'Block', LONGEST)
   t.ok((await client.getKey('qk/api', LONGEST)).blockedMs > 0)
-  await row(page, 'Top keys', LONGEST).getByText('Blocked').waitFor()
+  await row(page, 'Busiest keys', LONGEST).getByText('Blocked').waitFor()
   await fixture.audit(t, page)
 
   await page.getByRole('button', { name: 'Pause qk/api' }).click()
@@ -102,7 +100,7 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   t.equal(await page.locator('select').inputValue(), '300000')
   await page.getByRole('dialog').getByRole('textbox').fill('qk/api')
   await page.keyboard.press('Enter')
-  await row(page, 'Top keys', 'paying').getByText('Paused').waitFor()
+  await row(page, 'Busiest keys', 'paying').getByText('Paused').waitFor()
   await confirmAction(page, 'Resume', 'qk/api')
 
   const hash = `#/quotas?name=qk%2Fapi&key=${LONGEST}`
@@ -139,6 +137,7 @@ export async function allowances(t: Test, fixture: ConsoleFixture): Promise<void
   t.match(await row(page, 'Quotas', 'qa/api').innerText(), /1,000 per calendar month\s+Up to 1,000 per key/)
   await page.evaluate('location.hash = "#/quotas?name=qa%2Fapi&key=paying"')
   await card(page, 'Look up a key').getByText('99,995 of 100,000').waitFor()
-  await row(page, 'Top keys', 'free').getByText('No rate limit').waitFor()
+  t.match(await card(page, 'Look up a key').innerText(), /595 of 600\s+5 used, full in .*5 used, resets in .* UTC/s)
+  await row(page, 'Busiest keys', 'free').getByText('None').waitFor()
   t.match(await card(page, 'Plans').innerText(), /Europe\/Berlin.*No limit.*600\/day, 100,000 per calendar month/s)
 }

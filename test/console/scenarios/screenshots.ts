@@ -1,12 +1,10 @@
 /** Opens each view on the demo workload. With `SCREENSHOTS=DIRECTORY`, also saves the pictures for the manual there. */
-import { mkdirSync } from 'node:fs'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { runDemo } from '@leasehold/server/cli'
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { painted } from '../browser.js'
 import { type ConsoleFixture, MEMBERS } from '../fixture.js'
+import { saveScreenshots } from '../screenshots.js'
 
 const DIRECTORY = process.env.SCREENSHOTS
 /** Long enough to fill the charts and the timeline. It ends while the demo's failing worker is down. */
@@ -35,19 +33,9 @@ export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
       if (DIRECTORY !== undefined) pages.set(view, await fixture.open(hash, { inNewTab: true }))
     }
     await warm
-    for (const [view, page] of pages) await save(page, DIRECTORY!, view)
+    for (const [view, page] of pages) await saveScreenshots(page, view)
   } finally {
     stop.abort()
     await running
-  }
-}
-
-async function save(page: Page, directory: string, view: string): Promise<void> {
-  mkdirSync(directory, { recursive: true })
-  for (const colorScheme of ['light', 'dark'] as const) {
-    await page.emulateMedia({ colorScheme })
-    await page.locator(`html[data-theme=${colorScheme}]`).waitFor()
-    await painted(page)
-    await page.screenshot({ path: join(directory, `console-${view}-${colorScheme}.png`) })
   }
 }

@@ -1,0 +1,59 @@
+/** A quota's admitted and denied takes over the last minutes, as the members have counted them. */
+import type { JSX } from 'preact'
+import { path } from '../../api/request.js'
+import { type Poll, usePoll } from '../../api/use-poll.js'
+import { Chart } from '../../ui/chart.js'
+import { formatNumber, visible } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
+import { Notice } from '../../ui/notice.js'
+import { type Quota, type QuotaActivity, timesOf } from './model.js'
+
+/** The series gain a value every 5 s. */
+const INTERVAL_MS = 5_000
+const CHART = { unit: '/s', height: 96 }
+
+export const useActivity = (name: string): Poll<QuotaActivity> =>
+  usePoll(path`quotas/${name}/activity`, { intervalMs: INTERVAL_MS })
+
+export function Takes({ quota, poll }: { quota: Quota; poll: Poll<QuotaActivity> }): JSX.Element {
+  const takes = poll.data?.takes
+  const counts = takes && `: ${formatNumber(takes.admitted)} admitted, ${formatNumber(takes.denied)} denied`
+  return (
+    <Card title="Takes" note={`Last 5 minutes${counts ?? ''}`}>
+      <Loaded poll={poll}>{(activity) => <Charts quota={quota} activity={activity} />}</Loaded>
+    </Card>
+  )
+}
+
+/** Denials have their own scale, because those of one key would vanish beside the admissions of all. */
+function Charts({ quota, activity }: { quota: Quota; activity: QuotaActivity }): JSX.Element {
+  const { admitted, denied, shadowDenied } = activity.series
+  const times = timesOf(activity)
+  const shadow = { label: 'Would be denied', tone: 'warn', style: 'dashed', values: shadowDenied } as const
+  return (
+    <>
+      <MissingMembers members={activity.missingMembers} />
+      <Chart
+        {...CHART}
+        label="Denied takes per second"
+        times={times}
+        series={[
+          { label: 'Denied', tone: 'bad', style: 'area', values: denied },
+          ...(quota.shadow || activity.takes.shadowDenied > 0 ? [shadow] : []),
+        ]}
+      />
+      <Chart
+        {...CHART}
+        label="Admitted takes per second"
+        times={times}
+        series={[{ label: 'Admitted', tone: 'good', style: 'area', values: admitted }]}
+      />
+    </>
+  )
+}
+
+export function MissingMembers({ members }: { members: readonly string[] | undefined }): JSX.Element | null {
+  if (members === undefined) return null
+  return <Notice tone="warn">Takes at {visible(members.join(', '))} are not counted: no report arrived.</Notice>
+}
