@@ -20,7 +20,7 @@ export class TakeTally {
   }
 
   /** Returns the counts and starts over. They are lost if their request is, and so never counted twice. */
-  drain(nowMs: number): { admitted: number; denied: number; shadowDenied: number } {
+  drain(nowMs: number): Record<'admitted' | 'denied' | 'shadowDenied', number | undefined> {
     this.#dropStale(nowMs)
     const counts = { admitted: cap(this.admitted), denied: cap(this.#denied), shadowDenied: cap(this.#shadowDenied) }
     this.admitted = this.#denied = this.#shadowDenied = 0
@@ -32,4 +32,5 @@ export class TakeTally {
   }
 }
 
-const cap = (count: number): number => Math.min(count, LIMITS.quotaTokensMax)
+/** A count of 0 is not sent. */
+const cap = (count: number): number | undefined => Math.min(count, LIMITS.quotaTokensMax) || undefined

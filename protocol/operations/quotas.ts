@@ -169,7 +169,7 @@ export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
 export const DRAW_STOCK = -1
 
 const takeCount = (tag: number, description: string) =>
-  tagged(integer(0, LIMITS.quotaTokensMax, description), { tag, format: QUOTA_FORMAT, absent: 0 })
+  tagged(integer(0, LIMITS.quotaTokensMax, description), { tag, format: QUOTA_FORMAT })
 
 const CHANGE = {
   reply: CHANGED,
