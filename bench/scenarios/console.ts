@@ -34,9 +34,12 @@ const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => (
     ['cluster'],
     ['cluster/activity', 6_000],
     ['quotas?order=denied&limit=6', 6_000],
+    ['leases?waiting=true&order=wait&limit=5', 6_000],
     ['history?order=newest&limit=16', 15_000],
   ],
   leases: [['leases?limit=50']],
+  'leases by age': [['leases?order=age&limit=50']],
+  'leases by holder': [['leases?holder=holder-999&order=waiters&limit=50']],
   'one lease': [
     ['leases/job-0'],
     ['leases/job-0/waiters?limit=8'],

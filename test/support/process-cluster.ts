@@ -10,6 +10,7 @@ export interface ClusterBody {
   readonly clusterId: string
   readonly leader: string | null
   readonly term: number
+  readonly waiters: number
   readonly members: readonly {
     readonly id: string
     readonly role: string

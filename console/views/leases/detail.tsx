@@ -16,8 +16,9 @@ import type { ReadPage } from './chain.js'
 import { ChainCheck } from './chain-check.js'
 import { Events } from './events.js'
 import { EVENTS_MAX, extendFeed, type Feed, updateFeed } from './history-feed.js'
-import { type Holder, type Lease, StateBadge, TimeLeft } from './holder.js'
+import { type Holder, type Lease, StateBadge, startMsOf, TimeLeft } from './holder.js'
 import { Holders, Waiters } from './holders.js'
+import { Since } from './since.js'
 import { isGrant, type Span, spansOf } from './spans.js'
 import { RangeButtons, Timeline } from './timeline.js'
 
@@ -172,9 +173,10 @@ const LABELS = {
 } as const
 
 function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; nowMs: number }): JSX.Element {
-  const { name, holder, token, state, ttlMs, remainingMs, waiters, holderCount } = props.lease
-  const startMs = props.spans.findLast((span) => span.token === token)?.startMs ?? null
+  const { name, holder, token, state, ttlMs, remainingMs, waiters, heldSince, waitingSince, holderCount } = props.lease
+  const startMs = startMsOf(props.lease.holders[0]!, props.spans)
   const labels = LABELS[state]
+  const fromHistory = startMs === null ? 'Unknown' : formatDuration(props.nowMs - startMs)
   const whyUnknown = useMay()('history:read', name) ? 'Not in the loaded history' : 'Needs history:read'
   return (
     <Stats>
@@ -184,12 +186,12 @@ function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; 
         </span>
       </Stat>
       <Stat label={labels.since} note={startMs === null ? whyUnknown : `Since ${formatTime(startMs)}`}>
-        {startMs === null ? 'Unknown' : formatDuration(props.nowMs - startMs)}
+        {heldSince === undefined || state === 'delayed' ? fromHistory : <Since at={heldSince} />}
       </Stat>
       <Stat label={labels.left} note={state === 'held' ? `TTL ${formatDuration(ttlMs)}` : undefined}>
         <TimeLeft remainingMs={remainingMs} readAt={props.readAt} />
       </Stat>
-      <Stat label="Waiters" note="In the queue">
+      <Stat label="Waiters" note={waitingSince === undefined ? 'In the queue' : `Since ${formatTime(waitingSince)}`}>
         {formatNumber(waiters)}
       </Stat>
     </Stats>

@@ -5,10 +5,20 @@ import { formatDuration } from '../../ui/format.js'
 import { Meter } from '../../ui/layout.js'
 import { Badge } from '../../ui/notice.js'
 import { useNow } from '../../ui/use-now.js'
+import type { Span } from './spans.js'
 import { timeLeftMs } from './time-left.js'
 
 export type Lease = Body<'Lease'>
 export type Holder = Lease['holders'][number]
+
+/**
+ * When the holder's current state began, or null if that is unknown. The history is exact and also dates a lock-delay,
+ * but it may be trimmed, or hidden from the caller.
+ */
+export function startMsOf({ token, state, heldSince }: Holder, spans: readonly Span[]): number | null {
+  const startMs = spans.findLast((span) => span.token === token)?.startMs
+  return startMs ?? (heldSince === undefined || state === 'delayed' ? null : Date.parse(heldSince))
+}
 
 export function StateBadge({ state }: { state: Holder['state'] }): JSX.Element {
   if (state === 'held') return <Badge tone="info">Held</Badge>

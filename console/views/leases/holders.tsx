@@ -15,7 +15,8 @@ import { Badge } from '../../ui/notice.js'
 import { Search } from '../../ui/search.js'
 import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
-import { type Holder, HolderTimeLeft, type Lease, StateBadge, TimeLeft } from './holder.js'
+import { type Holder, HolderTimeLeft, type Lease, StateBadge, startMsOf, TimeLeft } from './holder.js'
+import { Since } from './since.js'
 import type { Span } from './spans.js'
 
 const PAGE_SIZE = 8
@@ -55,8 +56,8 @@ export function Holders({
   const mayRevoke = useMay()('lease:operate', name)
   const matching = holders.filter(({ holder }) => holder.includes(params.holder ?? ''))
   const offset = offsetOf(params.holders, matching.length)
-  const since = ({ token }: Holder): string => {
-    const startMs = spans.findLast((span) => span.token === token)?.startMs ?? null
+  const since = (holder: Holder): string => {
+    const startMs = startMsOf(holder, spans)
     return startMs === null ? 'unknown' : formatTime(startMs)
   }
   const slots = Math.min(...holders.map((holder) => holder.slots))
@@ -87,7 +88,7 @@ export function Holders({
           },
           { title: 'Token', kind: 'number', cell: ({ token }) => token },
           holders.some(({ slots }) => slots > 1) && { title: 'Slot', kind: 'number', cell: ({ slot }) => slot },
-          { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
+          holders.length > 1 && { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
           { title: 'Since', cell: since },
           { title: 'Time left', cell: (holder) => <HolderTimeLeft holder={holder} readAt={readAt} /> },
           mayRevoke && {
@@ -157,6 +158,7 @@ export function Waiters({ lease, params }: { lease: Lease } & ViewProps): JSX.El
           kind: 'number',
           cell: ({ slots }) => formatNumber(slots),
         },
+        { title: 'Waited', kind: 'number', cell: ({ waitingSince }) => <Since at={waitingSince} /> },
         {
           title: 'Gives up in',
           kind: 'number',

@@ -1,22 +1,28 @@
 /** The Leases view: the list, or with `?name=`, one lease. */
 
 import { checkName, checkPrefix } from '@leasehold/protocol'
-import type { ListPage } from '@leasehold/server/bodies'
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
-import { query } from '../../api/request.js'
+import { type Params, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { useMay } from '../../app/identity.js'
 import { href, setParams, type ViewProps } from '../../app/route.js'
-import { formatNumber, visible } from '../../ui/format.js'
+import { visible } from '../../ui/format.js'
 import { Card, Empty, Page } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Search } from '../../ui/search.js'
-import { Pager, Table } from '../../ui/table.js'
+import { Pager } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { LeaseDetail } from './detail.js'
-import { HolderTimeLeft, type Lease, StateBadge } from './holder.js'
+import { LeaseTable } from './lease-table.js'
 
 const PAGE_SIZE = 50
+const ORDERS: Record<NonNullable<Body<'LeasesQuery'>['order']>, string> = {
+  name: 'By name',
+  age: 'Oldest first',
+  waiters: 'Most waiters first',
+  wait: 'Longest wait first',
+}
 
 export function Leases({ params }: ViewProps): JSX.Element {
   const { name } = params
@@ -40,26 +46,32 @@ function findProblem(check: typeof checkName, value: string, field: string): str
   }
 }
 
-function LeaseList({ params: { prefix = '', after } }: ViewProps): JSX.Element {
+function LeaseList({ params }: ViewProps): JSX.Element {
+  const { prefix = '', holder = '', after } = params
+  const waiting = params.waiting === 'true' ? 'true' : undefined
+  const order = Object.keys(ORDERS).find((one) => one === params.order && one !== 'name')
   const may = useMay()
-  const problem = findProblem(checkPrefix, prefix, 'A prefix')
-  const resource = problem === null ? `leases${query({ prefix, after, limit: PAGE_SIZE })}` : null
-  const poll = usePoll<ListPage<'leases'>>(resource)
+  const nameProblem = findProblem(checkPrefix, prefix, 'A prefix')
+  const problem = nameProblem ?? findProblem(checkPrefix, holder, 'A prefix')
+  const resource = `leases${query({ prefix, holder, waiting, order, after, limit: PAGE_SIZE })}`
+  const poll = usePoll<Body<'LeasePage'>>(problem === null ? resource : null)
   const isName = findProblem(checkName, prefix, 'name') === null
   const isUnlisted =
-    after === undefined && (poll.data ? poll.data.leases[0]?.name !== prefix : poll.error !== undefined)
-  const search = (
-    <Search
-      label="Search by prefix"
-      value={prefix}
-      onChange={(value) => setParams({ prefix: value.trim(), after: null })}
-    />
+    after === undefined &&
+    (poll.data ? !poll.data.leases.some(({ name }) => name === prefix) : poll.error !== undefined)
+  const searches = (
+    <>
+      <Search label="Search by prefix" value={prefix} onChange={(prefix) => setFilters({ prefix })} />
+      <Search label="Holder or waiter" value={holder} onChange={(holder) => setFilters({ holder })} />
+    </>
   )
   return (
-    <Page title="Leases" actions={search}>
-      <Card title="Current leases" note="in name order">
+    <Page title="Leases" actions={searches}>
+      <Card title="Current leases" actions={<ListOptions isWaiting={waiting !== undefined} order={order} />}>
         {problem !== null ? (
-          <Empty title="No lease name starts like this">{problem}. Type the start of a name, without wildcards.</Empty>
+          <Empty title={`No ${nameProblem === null ? 'holder' : 'lease'} name starts like this`}>
+            {problem}. Type the start of a name, without wildcards.
+          </Empty>
         ) : (
           <Loaded poll={poll}>
             {({ leases, next }) => (
@@ -67,7 +79,7 @@ function LeaseList({ params: { prefix = '', after } }: ViewProps): JSX.Element {
                 {leases.length > 0 ? (
                   <LeaseTable leases={leases} readAt={poll.requestedAt} />
                 ) : (
-                  <NoLeases prefix={prefix} after={after} />
+                  <NoLeases params={{ prefix, holder, waiting, after }} />
                 )}
                 <Pager after={after} next={next} />
               </>
@@ -84,51 +96,39 @@ function LeaseList({ params: { prefix = '', after } }: ViewProps): JSX.Element {
   )
 }
 
-function NoLeases({ prefix, after }: { prefix: string; after: string | undefined }): JSX.Element {
+/** A cursor is valid only for the filters and the order that it came from. */
+const setFilters = (filters: Params): void => setParams({ ...filters, after: null })
+
+function ListOptions({ isWaiting, order = 'name' }: { isWaiting: boolean; order: string | undefined }): JSX.Element {
+  return (
+    <>
+      <button type="button" aria-pressed={isWaiting} onClick={() => setFilters({ waiting: isWaiting ? null : 'true' })}>
+        Only with waiters
+      </button>
+      <select
+        aria-label="Order"
+        value={order}
+        onChange={({ currentTarget }) => setFilters({ order: currentTarget.value })}
+      >
+        {Object.entries(ORDERS).map(([value, label]) => (
+          <option key={value} value={value}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </>
+  )
+}
+
+function NoLeases({ params: { prefix, holder, waiting, after } }: ViewProps): JSX.Element {
   if (after !== undefined) return <Empty title="No more leases">Go back to the first page.</Empty>
+  if (holder !== '')
+    return <Empty title="No lease matches">Type the start of a holder's or waiter's name, or remove a filter.</Empty>
+  if (waiting !== undefined) return <Empty title={`No lease ${prefix === '' ? '' : 'with this prefix '}has waiters`} />
   if (prefix !== '') return <Empty title="No held lease has this prefix">Try a shorter prefix, or a full name.</Empty>
   return (
     <Empty title="No leases are held" command="leasehold run jobs/report -- sleep 60">
       Search for a full name to see its history, or hold a lease for a minute:
     </Empty>
-  )
-}
-
-function LeaseTable({ leases, readAt }: { leases: readonly Lease[]; readAt: number }): JSX.Element {
-  return (
-    <div class="lease-list">
-      <Table
-        label="Leases"
-        rows={leases}
-        rowKey={({ name }) => name}
-        columns={[
-          {
-            title: 'Name',
-            cell: ({ name }) => (
-              <a href={href('leases', { name })}>
-                <Text>{name}</Text>
-              </a>
-            ),
-          },
-          {
-            title: 'Holder',
-            cell: ({ holder, holderCount }) => (
-              <>
-                <Text>{holder}</Text>
-                {holderCount > 1 && <span class="muted"> and {formatNumber(holderCount - 1)} more</span>}
-              </>
-            ),
-          },
-          { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
-          { title: 'Time left', cell: ({ holders }) => <HolderTimeLeft holder={holders[0]!} readAt={readAt} /> },
-          {
-            title: 'Slots',
-            kind: 'number',
-            cell: ({ holderCount, holders }) => `${formatNumber(holderCount)} of ${formatNumber(holders[0]!.slots)}`,
-          },
-          { title: 'Waiters', kind: 'number', cell: ({ waiters }) => formatNumber(waiters) },
-        ]}
-      />
-    </div>
   )
 }

@@ -13,6 +13,7 @@ import { type Finding, findingsOf } from './health.js'
 import { Members } from './members.js'
 import { Permissions } from './permissions.js'
 import { RecentEvents } from './recent-events.js'
+import { WaitingLeases } from './waiting-leases.js'
 
 /** The charts span minutes, so they need fewer updates than the members' states. */
 const ACTIVITY_INTERVAL_MS = 6_000
@@ -20,9 +21,11 @@ const ACTIVITY_INTERVAL_MS = 6_000
 const CHART = { unit: '/s', spanMs: 300_000, height: 140 }
 
 export function Overview(): JSX.Element {
+  const readsCluster = useMay()('cluster:read')
   return (
     <Page title="Overview">
-      {useMay()('cluster:read') ? <Status /> : <Permissions />}
+      {readsCluster ? <Status /> : <Permissions />}
+      {!readsCluster && <WaitingLeases />}
       <RecentEvents />
     </Page>
   )
@@ -40,6 +43,7 @@ function Status(): JSX.Element {
           <Findings findings={findingsOf(cluster, activity.data).filter(({ tone }) => isCurrent || tone !== 'good')} />
           <Figures cluster={cluster} />
           <ThrottledQuotas />
+          <WaitingLeases />
           <Loaded poll={activity}>{(data) => <Rates activity={data} />}</Loaded>
           <Members cluster={cluster} self={activity.data?.member} isCurrent={status.error === undefined} />
         </>

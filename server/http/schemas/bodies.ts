@@ -30,9 +30,8 @@ type Declared<Sent, Shape> = Sent extends readonly (infer Row)[]
 /** A body whose type `Sent` is inferred, and which may have only the fields of `Schema`. */
 export type Checked<Sent, Schema extends TSchema> = Sent & NoInfer<Declared<Sent, BodyOf<Schema>>>
 
-/** The schema of the rows of each collection that can be listed by name. */
+/** The schema of the rows of each collection that is listed only by name. */
 export interface RowNames {
-  readonly leases: 'Lease'
   readonly quotas: 'Quota'
   readonly pools: 'PoolSummary'
 }

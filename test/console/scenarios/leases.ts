@@ -50,7 +50,7 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
   t.strictSame(await column(page, 'Leases', 'Slots'), ['1 of 1', '2 of 5'])
   await fixture.audit(t, page)
 
-  const search = page.getByRole('searchbox')
+  const search = page.getByRole('searchbox', { name: 'Search by prefix' })
   await search.fill('list/*')
   await page.getByText('A prefix may only have').waitFor()
   await search.fill('list/gone')
@@ -70,7 +70,10 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
   await page.getByText('No history').waitFor()
 
   await fixture.open(detail('list/shared'), { role: [{ prefix: 'list/', verbs: ['lease:read'] }] })
-  await page.locator('.stat', { hasText: 'Held for' }).getByText('Needs history:read').waitFor()
+  await page
+    .locator('.stat', { hasText: 'Held for' })
+    .getByText(/^Since /)
+    .waitFor()
   await card(page, 'Timeline').getByText('Your roles do not allow this').waitFor()
   await card(page, 'Holders').getByText('r2').waitFor()
   t.strictSame(await column(page, 'Holders', 'Slot'), ['0', '1'], 'without history:read, the holders are still shown')
@@ -209,7 +212,7 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   const requests: string[] = []
   page.on('request', (request) => requests.push(request.url()))
   const startMs = await cpuMs()
-  await page.getByRole('searchbox').fill('many/')
+  await page.getByLabel('Search by prefix').fill('many/')
   await page.locator('a', { hasText: nameOf(49) }).waitFor()
   // All tasks together, in CPU time, so that a loaded machine does not count.
   const usedMs = Math.round((await cpuMs()) - startMs)
@@ -218,7 +221,7 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   await page.locator('button', { hasText: 'Next page' }).click()
   await page.locator('a', { hasText: nameOf(99) }).waitFor()
   t.ok((await elements()) < 1_000, 'the page holds only one page of leases')
-  await page.getByRole('searchbox').fill(nameOf(99_999))
+  await page.getByLabel('Search by prefix').fill(nameOf(99_999))
   await page.locator('td a', { hasText: nameOf(99_999) }).waitFor()
   const lists = new Set(requests.filter((each) => each.includes('/v1/leases')))
   t.ok(lists.size === 3 && [...lists].every((each) => each.endsWith('limit=50')), 'it requests only what it shows')

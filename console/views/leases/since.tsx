@@ -1,0 +1,17 @@
+/** How long a lease has been held or waited for. */
+import type { JSX } from 'preact'
+import { serverNow } from '../../api/server-clock.js'
+import { formatDuration, formatTime } from '../../ui/format.js'
+import { useNow } from '../../ui/use-now.js'
+
+/** Counts up from `at` in whole seconds, which is the precision of the API. The tooltip is the time itself. */
+export function Since({ at }: { at: string | undefined }): JSX.Element {
+  useNow()
+  if (at === undefined) return <span class="muted">unknown</span>
+  const seconds = Math.floor((serverNow() - Date.parse(at)) / 1_000)
+  return (
+    <time dateTime={at} title={`Since ${formatTime(at)}`}>
+      {seconds < 1 ? '0 s' : formatDuration(seconds * 1_000)}
+    </time>
+  )
+}
