@@ -4,6 +4,7 @@
 # single: one server, whose restart is an outage. See docs/operations/deploy.md#choose-an-engine.
 mode: raft
 # Number of members: 1 for single, 1 to 9 for etcd, and 3, 5 or 7 for raft. The default is 3, or 1 for single.
+# A change restarts no running member. If the shrink or resize Job fails, read its log and upgrade again.
 replicas:
 
 image:
@@ -18,7 +19,8 @@ image:
 
 # The cluster name that the console and `leasehold status` show, such as prod-eu. Changing it restarts the members.
 displayName: ""
-# Name of the StatefulSet and the client Service. The default is derived from the release name.
+# Name of the StatefulSet and the client Service. The default is the release name, plus -leasehold unless it
+# contains that word. It is hashed if it exceeds 40 characters, has a dot or starts with a digit. NAME below means this.
 fullnameOverride: ""
 # The cluster's DNS suffix. With a wrong one, members cannot find each other.
 clusterDomain: cluster.local
@@ -43,7 +45,8 @@ tls:
 auth:
   # false gives every caller full access.
   enabled: true
-  # Required. A Secret whose entry `key` is the admin API key: 32 or more random characters.
+  # Required. A Secret whose entry `key` is the admin API key: 32 or more random characters. Members read it only
+  # when they create the cluster. The Jobs use it too, so a reinstall needs the same key, or they fail with `unknown key`.
   adminKeySecret: ""
   # Accept service-account tokens, as the principals jwt:system:serviceaccount:NAMESPACE:NAME.
   serviceAccounts:
@@ -60,6 +63,7 @@ auth:
     keysFromApiServer:
 
 # Port 7422 of both Services, for the rate-limit checks of nginx, Caddy or Traefik. It has TLS if `tls` is enabled.
+# Give its principal a role in `config`.
 gateway:
   enabled: false
   # Required. A Secret whose entry `key` is the secret that gateways send.
@@ -79,13 +83,13 @@ networkPolicy:
 
 # Only for mode etcd.
 etcd:
-  # Required. Client URLs.
+  # Required. Client URLs. docs/operations/etcd.md shows how to set up TLS and a user.
   endpoints: []
   # The default is /leasehold/NAMESPACE/NAME/, so that releases can share an etcd.
   prefix: ""
   # A Secret with ca.crt, which verifies etcd.
   caSecret: ""
-  # A Secret with tls.crt and tls.key, the client certificate.
+  # A Secret with tls.crt and tls.key, the client certificate. Its common name is the etcd user, unless `user` is set.
   certSecret: ""
   # An etcd user, and a Secret with its `password`.
   user: ""
@@ -97,6 +101,7 @@ etcd:
 
 # Whether empty volumes may start a new cluster: auto or never. The default is auto until the first member is ready, and
 # never from then on. A Job records that, with a Role for one ConfigMap. With either value, there is no Job and no Role.
+# The record, NAME-bootstrapped, outlasts every sync and rollback until you uninstall. To start over, set auto.
 bootstrap: ""
 # With raft, replace a member that returns with an empty volume.
 autoReplace: true
@@ -146,9 +151,11 @@ service:
 backup:
   enabled: false
   schedule: "17 * * * *"
-  # If the volume fills up, fewer are kept.
+  # If the volume fills up, fewer are kept. A full history of 1 GiB compresses to about 250 MiB, so 48 backups need
+  # 12 GiB, plus the state.
   keep: 48
   # A Secret whose entry `key` is an API key for backups. The default is a service-account token.
+  # Either has only cluster:operate, which also allows membership changes.
   keySecret: ""
   # An existing PersistentVolumeClaim. Otherwise the chart creates one, which an uninstall keeps.
   # `helm upgrade --force-replace` cannot replace a bound claim: name the chart's own, NAME-backup, here.
@@ -156,7 +163,7 @@ backup:
   size: 20Gi
   storageClass: ""
 
-# Resources of the Prometheus operator.
+# Resources of the Prometheus operator. Members are scraped as the job NAMESPACE/NAME.
 metrics:
   serviceMonitor:
     enabled: false
