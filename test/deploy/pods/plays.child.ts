@@ -1,6 +1,7 @@
 /** Plays the life of one shape of the chart, named in the first argument. `pods.long.ts` starts it in isolation. */
 import { readdirSync, rmSync } from 'node:fs'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import type { Body } from '#server/cli/api/bodies.js'
 import { HttpClient } from '#server/cli/api/http-client.js'
 import type { ClusterBody } from '#server/cli/commands/cluster.js'
 import t, { type Test } from '#tap'
@@ -8,6 +9,7 @@ import { CertificateFiles } from '../../support/certificate-files.js'
 import { Cluster } from './cluster.js'
 import { NODE_ADDRESS } from './network.js'
 import { Release } from './release.js'
+import { restoreLatestBackup } from './restore.js'
 import { claimPath } from './volumes.js'
 import { CONFIG, Workload } from './workload.js'
 
@@ -37,6 +39,9 @@ const transfer = (to: string) =>
     body: { to },
     headers: { 'leasehold-forward': 'true' },
   })
+/** The fencing token of the lease that the workload holds from its first step on. */
+const firstToken = async (): Promise<number> =>
+  (await admin.request<Body<'Lease'>>({ method: 'GET', path: '/v1/leases/app%2Ffirst' })).body.holders![0]!.token
 const rolledOut = (): Promise<void> => cluster.until('all pods to be ready', () => cluster.rolledOut)
 
 /** A step that threw may have left the cluster in any state. */
@@ -125,6 +130,21 @@ function raft(): void {
   step('every address changes at once', async (t) => {
     await workload.during(t, 'outage', () => kill([...cluster.pods.keys()], 'kept').then(rolledOut))
   })
+  step('restore a backup', async (t) => {
+    await restore(t, {})
+    await awaitVoters(3)
+  })
+}
+
+/** Backs up, and follows the manual's steps to restore into a new install with these values. */
+async function restore(t: Test, values: object): Promise<void> {
+  const before = { ...(await status()), token: await firstToken() }
+  await release.runCronJob()
+  await release.uninstall()
+  await restoreLatestBackup(cluster)
+  await release.upgrade({ ...values, bootstrap: 'never' })
+  t.not((await status()).clusterId, before.clusterId, 'it is a new cluster')
+  t.strictSame(await firstToken(), before.token, 'with the leases of the backup')
 }
 
 function rollingUpdate(kind: 'majority' | 'outage', values: object = {}): void {
@@ -140,8 +160,9 @@ function rollingUpdate(kind: 'majority' | 'outage', values: object = {}): void {
 }
 
 function etcd(): void {
+  const etcdCluster = EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
   step('install without volumes', async (t) => {
-    const { endpoints, folder } = await EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
+    const { endpoints, folder } = await etcdCluster
     process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     release.createSecrets()
     await release.upgrade({
@@ -150,6 +171,7 @@ function etcd(): void {
       etcd: { endpoints },
       persistence: { enabled: false },
       config: CONFIG,
+      backup: { enabled: true },
     })
     t.strictSame(cluster.api.get('ConfigMap', 'leasehold-bootstrapped').data, { LEASEHOLD_BOOTSTRAP: 'never' })
   })
@@ -163,6 +185,14 @@ function etcd(): void {
   rollingUpdate('majority')
   step('all members lose their directories at once', async (t) => {
     await workload.during(t, 'outage', () => kill([...cluster.pods.keys()], 'wiped').then(rolledOut))
+  })
+  step('restore a backup into a new prefix, then do without volumes again', async (t) => {
+    const { endpoints } = await etcdCluster
+    await restore(t, { etcd: { endpoints, prefix: '/leasehold/restored/' }, persistence: { enabled: true } })
+    const restored = [(await status()).clusterId, await firstToken()]
+    await release.uninstall()
+    await release.upgrade({ persistence: { enabled: false } })
+    t.strictSame([(await status()).clusterId, await firstToken()], restored)
   })
 }
 

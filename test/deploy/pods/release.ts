@@ -65,6 +65,17 @@ export class Release {
     return this.#deploy(this.#revisions.at(-2)!, 'rollback')
   }
 
+  /** Like `helm uninstall --wait`. Claims remain, and the next `upgrade` installs with the same values. */
+  async uninstall(): Promise<void> {
+    const { api, pods } = this.#cluster
+    for (const object of this.#revisions.splice(0).at(-1)!)
+      if (annotation(object, 'resource-policy') !== 'keep') api.delete(object)
+    // Kubernetes deletes it with its owner.
+    const record = api.find('ConfigMap', `${NAME}-bootstrapped`)
+    if (record !== undefined) api.delete(record)
+    await Promise.all([...pods.values()].map((pod) => pod.terminate()))
+  }
+
   /** Argo CD runs these hooks before its first sync too. */
   async runPreUpgradeHooks(): Promise<void> {
     await this.#runHooks(await render(this.#values, { namespace: NAMESPACE }), 'pre-upgrade')
