@@ -68,12 +68,13 @@ export class Release {
   /** Like `helm uninstall --wait`. Claims remain, and the next `upgrade` installs with the same values. */
   async uninstall(): Promise<void> {
     const { api, pods } = this.#cluster
-    for (const object of this.#revisions.splice(0).at(-1)!)
-      if (annotation(object, 'resource-policy') !== 'keep') api.delete(object)
+    const objects = this.#revisions.splice(0).at(-1)!
+    api.delete(objectOf(objects, 'StatefulSet'))
+    await Promise.all([...pods.values()].map((pod) => pod.terminate()))
+    for (const object of objects) if (annotation(object, 'resource-policy') !== 'keep') api.delete(object)
     // Kubernetes deletes it with its owner.
     const record = api.find('ConfigMap', `${NAME}-bootstrapped`)
     if (record !== undefined) api.delete(record)
-    await Promise.all([...pods.values()].map((pod) => pod.terminate()))
   }
 
   /** Argo CD runs these hooks before its first sync too. */
