@@ -21,7 +21,8 @@ export const ISSUER = 'https://kubernetes.default.svc.cluster.local'
 
 const READY_MS_MAX = 180_000
 const POLL_MS = 100
-const CONTROLLERS = 'statefulset,job,serviceaccount,disruption,endpointslice,garbagecollector,root-ca-cert-publisher'
+const CONTROLLERS =
+  'statefulset,job,serviceaccount,disruption,endpointslice,garbagecollector,root-ca-cert-publisher,pvc-protection'
 
 /** The reason to skip tests that need a control plane, or false. */
 export const controlPlaneMissing = (): string | false =>
