@@ -6,13 +6,22 @@ import { headerRule, leftoverRule } from './comments.js'
 import { importRule } from './imports.js'
 import { ACYCLIC_FOLDERS, importCycles, layerRule } from './layers.js'
 import { localPathRule } from './local-paths.js'
+import { oldVersionRule } from './old-versions.js'
 import { dependencyRule, findMismatchedDependencies, findUndeclaredImports } from './packages.js'
 import { findBrokenReferences, findModuleTableErrors, findUnpackagedLinks } from './pages.js'
 import type { LintRule } from './rule.js'
 import { readTree } from './tree.js'
 
 const tree = readTree()
-const rules: LintRule[] = [importRule, layerRule, headerRule, leftoverRule, localPathRule, dependencyRule]
+const rules: LintRule[] = [
+  importRule,
+  layerRule,
+  headerRule,
+  leftoverRule,
+  localPathRule,
+  dependencyRule,
+  oldVersionRule,
+]
 
 for (const { title, rule, invalid, valid } of rules) {
   t.test(title, async (t) => {
