@@ -122,7 +122,7 @@ type UsageProps = Pick<Body<'LimitState'>, 'remaining' | 'limit' | 'resetMs' | '
 function Usage({ remaining, limit, resetMs, used = limit - remaining, resetAtMs }: UsageProps): JSX.Element {
   const wait = formatDuration(resetMs)
   const reset = resetAtMs === undefined ? `, full in ${wait}` : `, resets in ${wait} (${formatTime(resetAtMs)})`
-  return <span class="muted">{`${formatNumber(used)} used${resetMs > 0 ? reset : ''}`}</span>
+  return <span class="muted">{`· ${formatNumber(used)} used${resetMs > 0 ? reset : ''}`}</span>
 }
 
 /** A key that cannot be in a path is read with a peek, which has the key in its body. */

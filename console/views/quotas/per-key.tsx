@@ -109,7 +109,7 @@ function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }):
           title: 'Share of requests',
           cell: (row) => (
             <Meter fraction={share(row)} tone="info">
-              {Math.round(100 * share(row))}%
+              {share(row) < 0.01 ? '<1' : Math.round(100 * share(row))}%
             </Meter>
           ),
         },

@@ -12,6 +12,7 @@ import {
   OP,
   ProtocolError,
   type QuotaSet,
+  TAKE,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -21,6 +22,7 @@ import { FakeReplica } from '../../http/support/fake-replica.js'
 import { listenOnFreePort } from '../../support/listen.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../../support/process.js'
+import { realClock } from '../../support/real.js'
 
 async function setup(t: Test) {
   const replica = new FakeReplica()
@@ -318,6 +320,19 @@ t.test('quota reset refills a key', async (t) => {
   t.match(service.changes, [{ quota: 'api', key: 'a b', tokens: null }])
   t.match(await json('reset', 'api', 'k'), { code: 0, body: { key: 'k', remaining: 150 } })
   t.match(await text('reset', 'api'), { code: 2, err: /KEY is required/ })
+})
+
+t.test('quota list, top and get show recent denials', async (t) => {
+  const { text, service, replica } = await setup(t)
+  t.match(await text('list', '--order', 'denied'), { code: 0, out: /^$/, err: /^no quota has denied a take/ })
+  t.match(await text('list', '--order', 'denied', '--all'), { code: 2, err: /cannot be combined/ })
+  replica.state.quotas.set('api', { name: 'api', version: 1, spec: KEYED, available: 0, outstanding: 0 })
+  const take = { mode: TAKE.all, items: [{ quota: 'api', key: 'acme', cost: 1 }] }
+  for (const code of [OK, ERRORS.QUOTA_EXCEEDED.wire, ERRORS.QUOTA_EXCEEDED.wire])
+    service.activity.countReply(take, code, [], realClock.monotonicMs())
+  t.match((await text('top', 'api', '--order', 'denied')).out, /\n0\.0 +0\.0 +2 +0 +acme\n$/)
+  t.match((await text('list', '--order', 'denied')).out, /^NAME +DENIED +WOULD-DENY +ADMITTED.*\napi +2 +0 +1 /)
+  t.match((await text('get', 'api')).out, /\ntakes +1 admitted and 2 denied in the last 5 minutes\n$/)
 })
 
 t.test('quota top escapes keys that a terminal would interpret', async (t) => {

@@ -36,6 +36,8 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
   const quota = rows('Throttling')
     .filter({ hasText: `${denied} denied` })
     .filter({ hasText: 'Per-key' })
+  await quota.first().waitFor()
+  await saveScreenshots(page, 'incident-throttled-overview')
   await quota.first().getByRole('link').click()
   await rows('Most denied keys').first().waitFor()
   t.match(await rows('Most denied keys').allInnerTexts(), [
@@ -49,7 +51,7 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
   await rows('Most denied keys').getByRole('link').click()
   const lookup = page.getByRole('region', { name: 'Look up a key' })
   await lookup.getByText(`${denied} denied`).waitFor()
-  t.match(await lookup.innerText(), /0 of 1\s+1 used, full in .*trial/s)
+  t.match(await lookup.innerText(), /0 of 1\s+· 1 used, full in .*trial/s)
   await page.evaluate('scrollTo(0, 0)')
   await saveScreenshots(page, 'incident-throttled')
   await fixture.audit(t, page)

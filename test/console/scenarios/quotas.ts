@@ -137,7 +137,7 @@ export async function allowances(t: Test, fixture: ConsoleFixture): Promise<void
   t.match(await row(page, 'Quotas', 'qa/api').innerText(), /1,000 per calendar month\s+Up to 1,000 per key/)
   await page.evaluate('location.hash = "#/quotas?name=qa%2Fapi&key=paying"')
   await card(page, 'Look up a key').getByText('99,995 of 100,000').waitFor()
-  t.match(await card(page, 'Look up a key').innerText(), /595 of 600\s+5 used, full in .*5 used, resets in .* UTC/s)
+  t.match(await card(page, 'Look up a key').innerText(), /595 of 600\s+· 5 used, full in .*5 used, resets in .* UTC/s)
   await row(page, 'Busiest keys', 'free').getByText('None').waitFor()
   t.match(await card(page, 'Plans').innerText(), /Europe\/Berlin.*No limit.*600\/day, 100,000 per calendar month/s)
 }
