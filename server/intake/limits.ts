@@ -19,7 +19,7 @@ export const INTAKE_LIMITS = {
   historyReadsMax: 64,
 
   // Lease searches (lease-searches.ts).
-  /** Rows that a search reads in one event-loop iteration, which is less than a millisecond of work. */
+  /** Rows that a search reads in one event-loop iteration, which is about a millisecond of work. */
   searchSliceRows: 4_096,
   /** Share of the time that long searches may use together, after a burst of `searchBurstMs` of work. */
   searchTimeShare: 0.05,
