@@ -1,12 +1,9 @@
 /** Asks the other members for their request rates, problems and takes, and answers them, as a query on the peer port. */
 import { FORWARDED_CHANGE_FORMAT, memberOf } from '@leasehold/protocol'
 import type { ActivityWindow, AskPeers, MemberActivity } from '../http/index.js'
-import { checkObject, dialQuery, type PeerListener } from '../peers/index.js'
+import { checkObject, dialQuery, type PeerListener, QueryTimeouts } from '../peers/index.js'
 import type { ActivityQuery } from '../quota/index.js'
 import { holdsFormat, type Replica } from '../replica/index.js'
-
-/** Includes the DNS lookup, which the dial's own timeout does not. */
-const TIMEOUT_MS = 1_000
 
 /** Older members would log a warning for each query. This one came with the release that forwards changes. */
 function knowsQuery({ state }: Replica, member: string): boolean {
@@ -15,6 +12,7 @@ function knowsQuery({ state }: Replica, member: string): boolean {
 }
 
 export function activityAsker(peerListener: PeerListener, replica: Replica): AskPeers {
+  const timeouts = new QueryTimeouts(peerListener.clock)
   return async (activity) => {
     const { self: peer, clusterId, memberId } = replica.status
     // A member that is being replaced is listed with two directories.
@@ -23,24 +21,22 @@ export function activityAsker(peerListener: PeerListener, replica: Replica): Ask
     )
     const asked = [...addresses]
       .filter(([member]) => member !== memberId && knowsQuery(replica, member))
-      .map(([member, address]) => ask(peerListener, member, address, { peer, clusterId, activity }).catch(() => null))
+      .map(([member, address]) =>
+        ask(peerListener, timeouts, member, address, { peer, clusterId, activity }).catch(() => null),
+      )
     return (await Promise.all(asked)).filter((answer) => answer !== null)
   }
 }
 
-function ask(peerListener: PeerListener, member: string, address: string, query: object) {
-  return new Promise<MemberActivity | null>((resolve) => {
-    const cancelDial = dialQuery(peerListener, { address, member, query }, (outcome) => {
-      cancelTimer()
+/** The timeout includes the DNS lookup, which the dial's own does not. */
+function ask(peerListener: PeerListener, timeouts: QueryTimeouts, member: string, address: string, query: object) {
+  return timeouts.ask<MemberActivity>(member, (done) =>
+    dialQuery(peerListener, { address, member, query }, (outcome) => {
       const isAnswer = !(outcome instanceof Error) && outcome.handshake.kind === 'answer'
       const answer = isAnswer ? (outcome.handshake as { answer: MemberActivity | null }).answer : null
-      resolve(answer?.member === member ? answer : null)
-    })
-    const cancelTimer = peerListener.clock.after(TIMEOUT_MS, () => {
-      cancelDial()
-      resolve(null)
-    })
-  })
+      done(answer?.member === member ? answer : null)
+    }),
+  )
 }
 
 /** Call after the engine has set its query handler, which keeps receiving all other queries. */
