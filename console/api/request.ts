@@ -23,9 +23,13 @@ export class ApiError extends Error {
 
   /** Whether the same request may succeed later. */
   get isTemporary(): boolean {
-    return this.code === 'UNREACHABLE' || this.status >= 500
+    return this.code === 'UNREACHABLE' || this.code === 'OLDER_MEMBER' || this.status >= 500
   }
 }
+
+/** During a rolling upgrade, a load balancer may send the next request to a member that understands it. */
+export const olderMemberError = (status: number): ApiError =>
+  new ApiError('OLDER_MEMBER', status, 'the request reached a member that runs an older version', false)
 
 export interface RequestOptions {
   readonly body?: object
@@ -83,6 +87,7 @@ export async function request<T>(method: string, resource: string, options: Requ
     signal?.removeEventListener('abort', abort)
   }
   if (result?.code === 'ROUTE_NOT_FOUND') throw new ApiError(result.code, status, explainNoRoute(resource), false)
+  if (status === 400 && String(result?.detail).startsWith('unknown query parameter')) throw olderMemberError(status)
   if (typeof result?.code === 'string')
     throw new ApiError(result.code, status, String(result.detail), status >= 500 && result.executed !== false)
   const detail = status < 400 ? 'the member does not respond' : `a proxy returned HTTP ${status}`

@@ -1,5 +1,5 @@
 /** Formats numbers, durations, times and untrusted text for display. */
-import { wallClock, zoneLabel } from './time-zone.js'
+import { sameClockTimes, wallClock, zoneLabel } from './time-zone.js'
 
 const UNITS: readonly (readonly [name: string, ms: number])[] = [
   ['d', 86_400_000],
@@ -58,10 +58,11 @@ export const formatTime = (time: string | number): string => formatWithZone(time
 /** Like `formatTime`, with milliseconds. */
 export const formatPreciseTime = (time: string | number): string => formatWithZone(time, 'hh:mm:ss.mmm'.length)
 
-/** `2026-12-28 03:12:05` in the chosen zone, for a field that `parseTime` reads. */
+/** `2026-12-28 03:12:05` in the chosen zone, for a field that `parseTime` reads. An ambiguous time has its zone. */
 export function formatTimeInput(time: string | number): string {
-  const { date, clock } = partsOf(new Date(time).getTime())
-  return `${date} ${clock.replace('.000', '')}`
+  const ms = new Date(time).getTime()
+  const { date, clock } = partsOf(ms)
+  return `${date} ${clock.replace('.000', '')}${sameClockTimes(ms).length > 1 ? ` ${zoneLabel(ms)}` : ''}`
 }
 
 /** A label on a time axis, as precise as the distance between the ticks requires. */

@@ -1,6 +1,6 @@
 /** Reads a date and time that the user typed or pasted. */
 import { MONTHS } from './format.js'
-import { getTimeZone, wallClock } from './time-zone.js'
+import { getTimeZone, sameClockTimes, wallClock } from './time-zone.js'
 
 const DATE = String.raw`(?<year>\d{4})-(?<month>\d\d)-(?<day>\d\d)|(?<monthName>[a-z]{3}) (?<monthDay>\d\d?)`
 const CLOCK = String.raw`(?<hour>\d\d?):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d)(?:[.,](?<fraction>\d{1,9}))?)?`
@@ -42,5 +42,6 @@ export function parseTime(text: string, nowMs: number = Date.now()): number | nu
     const day = new Date(today.getTime() - back * DAY_MS)
     return on(day.getUTCFullYear(), day.getUTCMonth(), day.getUTCDate())
   })
-  return candidates.find((ms) => ms !== null && ms <= nowMs) ?? null
+  const times = candidates.flatMap((ms) => (ms === null ? [] : isLocal ? sameClockTimes(ms).reverse() : ms))
+  return times.find((ms) => ms <= nowMs) ?? null
 }

@@ -46,6 +46,16 @@ t.test('a typed time is in the chosen zone unless it has one, and without a date
     t.equal(parsed(text), null, `"${text}" is not a time`)
 })
 
+t.test('a time in the hour that daylight saving time repeats keeps its meaning', async (t) => {
+  use('local', 'America/Los_Angeles')
+  const [first, second] = ['2019-11-03T08:30:00.000Z', '2019-11-03T09:30:00.000Z']
+  t.strictSame([first, second].map(formatTimeInput), ['2019-11-03 01:30:00 UTC-7', '2019-11-03 01:30:00 UTC-8'])
+  for (const time of [first, second]) {
+    t.equal(parsed(formatTimeInput(time)), time)
+    t.equal(parsed('01:30', Date.parse(time) + 600_000), time, 'ten minutes ago')
+  }
+})
+
 t.test('spaces around typed text are ignored, and every value can still be typed', async (t) => {
   t.strictSame([' a b\t', '\u00a0a\n', ' " a " ', '"', '  '].map(fromTyped), ['a b', 'a', ' a ', '"', ''])
   for (const value of ['', 'a', ' a', 'a ', ' ', '"a"', '""', '"a', ' "a" ']) t.equal(fromTyped(toTyped(value)), value)

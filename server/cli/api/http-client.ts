@@ -17,7 +17,7 @@ import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration } from '../io/output.js'
 import { version } from '../version.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
-import { responseError } from './problem.js'
+import { isFromOlderMember, responseError } from './problem.js'
 import { type ClientTls, describeTlsFailure, type TlsPem, tlsReader } from './tls.js'
 
 /** Large enough for a page of events, each under 4 KiB. */
@@ -103,6 +103,8 @@ export interface ApiResponse<Body> {
   readonly body: Body
   /** The raw body. */
   readonly text: string
+  /** Unix time by the member's clock, in whole seconds. If absent, only this machine's clock is known. */
+  readonly dateMs?: number
 }
 
 /** Makes a write safe to repeat by giving it an Idempotency-Key. Only for routes that honor that header. */
@@ -378,6 +380,7 @@ function errorCode({ body, cause }: CliError): unknown {
 function classifyFailure(failure: CliError): Verdict {
   const code = errorCode(failure)
   if (RETRYABLE.has(code)) return 'retry'
+  if (failure.body !== undefined && isFromOlderMember(failure.body)) return 'skip'
   if (failure.body !== undefined) return MEMBER_REJECTIONS.get(code) ?? 'final'
   return failure.exitCode === EXIT.unavailable && failure.cause !== undefined ? 'skip' : 'final'
 }
@@ -392,7 +395,8 @@ async function readResponse<Body>(response: IncomingMessage, url: string, expect
   const body = parseBody(text)
   if (GATEWAY_STATUSES.has(status) && !isProblem(body)) throw gatewayFailure(status, url)
   if ((status < 200 || status >= 300) && !expect.includes(status)) throw responseError(status, body, url)
-  return { status, body: body as Body, text }
+  const dateMs = Date.parse(response.headers.date ?? '')
+  return { status, body: body as Body, text, ...(dateMs > 0 && { dateMs }) }
 }
 
 async function readAll(response: IncomingMessage): Promise<string> {

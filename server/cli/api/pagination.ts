@@ -19,7 +19,7 @@ export interface Listing<Row> {
   /** More query parameters. */
   readonly filters?: Readonly<Record<string, string>>
   readonly head: readonly string[]
-  readonly cells: (row: Row) => readonly string[]
+  readonly cells: (row: Row, dateMs: number | undefined) => readonly string[]
 }
 
 export async function list<Row>(
@@ -36,7 +36,7 @@ export async function list<Row>(
     const response = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}?${query}` })
     const rows = response.body[field] as readonly Row[]
     const next = response.body.next as string | null
-    if (!settings.json) await io.out(columns.lines(rows.map(cells)))
+    if (!settings.json) await io.out(columns.lines(rows.map((row) => cells(row, response.dateMs))))
     else if (settings.all) await io.out(rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
     else await io.out(jsonLine(response))
     if (next === null) return

@@ -34,8 +34,14 @@ export function explainWithFlags(checks: FlagChecks): (error: CliError) => never
   }
 }
 
+/** The CLI sends only parameters that its own version knows. */
+export const isFromOlderMember = ({ code, detail }: Problem): boolean =>
+  code === 'INVALID_ARGUMENT' && String(detail).startsWith('unknown query parameter')
+
 function describeProblem(problem: Problem): string {
   const { code } = problem
+  if (isFromOlderMember(problem))
+    return `${problem.detail}; the member is too old for this option, so upgrade it (${code})`
   if (code === 'LEASE_HELD' && problem.holder !== undefined) {
     return `held by ${problem.holder} for another ${formatDuration(problem.remainingMs ?? 0)} (${code})`
   }

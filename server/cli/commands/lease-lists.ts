@@ -6,10 +6,10 @@ import { clientFlags, connect } from '../flags/client.js'
 import { command } from '../framework/command.js'
 import { formatDuration, jsonLine, table } from '../io/output.js'
 
-/** The time since an ISO 8601 time, by this machine's clock and in whole seconds, or `-` if there is none. */
-export function formatSince(time: string | undefined): string {
+/** The time from an ISO 8601 time to a response's `dateMs`, in whole seconds, or `-` if there is none. */
+export function formatSince(time: string | undefined, dateMs: number | undefined): string {
   if (time === undefined) return '-'
-  const seconds = Math.floor((Date.now() - Date.parse(time)) / 1_000)
+  const seconds = Math.floor(((dateMs ?? Date.now()) - Date.parse(time)) / 1_000)
   return seconds < 1 ? '0 s' : formatDuration(seconds * 1_000)
 }
 
@@ -55,15 +55,18 @@ const LEASES: Listing<Body<'Lease'>> = {
   path: '/v1/leases',
   field: 'leases',
   head: ['NAME', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'WAITERS', 'HELD', 'WAITED'],
-  cells: ({ name, holder, token, remainingMs, state = 'held', waiters = 0, holderCount = 1, match, ...times }) => [
+  cells: (
+    { name, holder, token, remainingMs, state = 'held', waiters = 0, holderCount = 1, match, ...times },
+    dateMs,
+  ) => [
     name,
     holderCount > 1 ? `${holder}+${holderCount - 1}` : holder,
     String(token),
     formatDuration(remainingMs),
     state,
     String(waiters),
-    formatSince(times.heldSince),
-    formatSince(times.waitingSince),
+    formatSince(times.heldSince, dateMs),
+    formatSince(times.waitingSince, dateMs),
     ...(match === undefined ? [] : [`${match.holder} ${match.waiting ? 'waits' : 'holds'}`]),
   ],
 }
@@ -82,7 +85,7 @@ export const listWaiters = command({
       [
         holder,
         waitingSince ?? '-',
-        formatSince(waitingSince),
+        formatSince(waitingSince, response.dateMs),
         priority,
         slots,
         connected ? 'yes' : 'no',

@@ -159,7 +159,7 @@ const get = command({
     const path = holderPath(name, settings.token)
     const response = await connect(settings, io).request<Body<'Lease'>>({ method: 'GET', path })
     const shared = (response.body.holders?.[0]?.slots ?? 1) > 1
-    if (shared && !settings.json) io.out(describeHolders(response.body, io.color))
+    if (shared && !settings.json) io.out(describeHolders(response, io.color))
     else printGrant(response, settings.json, io)
   },
 })
@@ -176,30 +176,32 @@ export const leaseCommands: readonly Command[] = [
 ]
 
 function printGrant(response: ApiResponse<AnyOf<'Granted' | 'Lease'>>, json: boolean, io: Io): void {
-  io.out(json ? jsonLine(response) : formatPairs(describeLease(response.body), io.color))
+  io.out(json ? jsonLine(response) : formatPairs(describeLease(response), io.color))
 }
 
-const since = (label: string, time: string | undefined): [string, string][] =>
-  time === undefined ? [] : [[label, `${time} (${formatSince(time)} ago)`]]
+const since = (label: string, time: string | undefined, dateMs: number | undefined): [string, string][] =>
+  time === undefined ? [] : [[label, `${time} (${formatSince(time, dateMs)} ago)`]]
 
 /** A shared lease: its totals, then one row for each holder in the response. */
-function describeHolders(lease: Body<'Lease'>, color: boolean): string {
+function describeHolders({ body: lease, dateMs }: ApiResponse<Body<'Lease'>>, color: boolean): string {
   const { name, holders = [], holderCount, waiters } = lease
   const shown = holders.length === holderCount ? '' : ` (${holders.length} shown)`
   const totals: [string, string][] = [
     ['name', name],
     ['holders', `${holderCount}${shown}`],
     ['waiters', String(waiters)],
-    ...since('waiting since', lease.waitingSince),
+    ...since('waiting since', lease.waitingSince, dateMs),
   ]
   const rows = holders.map(({ slot, slots, holder, token, remainingMs, heldSince, state, meta }) =>
-    [slot, slots, holder, token, formatDuration(remainingMs), formatSince(heldSince), state, meta ?? ''].map(String),
+    [slot, slots, holder, token, formatDuration(remainingMs), formatSince(heldSince, dateMs), state, meta ?? ''].map(
+      String,
+    ),
   )
   const head = ['SLOT', 'SLOTS', 'HOLDER', 'TOKEN', 'LEFT', 'HELD', 'STATE', 'META']
   return `${formatPairs(totals, color)}\n${table(head, rows, color)}`
 }
 
-function describeLease(lease: AnyOf<'Granted' | 'Lease'>): [string, string][] {
+function describeLease({ body: lease, dateMs }: ApiResponse<AnyOf<'Granted' | 'Lease'>>): [string, string][] {
   const entries: [string, string][] = [
     ['name', lease.name],
     ['holder', lease.holder],
@@ -209,9 +211,9 @@ function describeLease(lease: AnyOf<'Granted' | 'Lease'>): [string, string][] {
   ]
   if ((lease.slots ?? 1) > 1) entries.push(['slot', String(lease.slot)], ['slots', String(lease.slots)])
   if (lease.state !== undefined) entries.push(['state', lease.state])
-  entries.push(...since('held since', lease.heldSince))
+  entries.push(...since('held since', lease.heldSince, dateMs))
   if (lease.waiters !== undefined) entries.push(['waiters', String(lease.waiters)])
-  entries.push(...since('waiting since', lease.waitingSince))
+  entries.push(...since('waiting since', lease.waitingSince, dateMs))
   if (lease.meta) entries.push(['meta', lease.meta])
   return entries
 }

@@ -85,9 +85,10 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   if (AGO.test(text)) return nowMs - parseDuration(text)
   const [isHour, hour, minute] = HOUR.exec(text) ?? []
   if (isHour !== undefined) {
-    const moment = new Date(nowMs)
-    moment.setHours(Number(hour), Number(minute), 0, 0)
-    if (moment.getTime() > nowMs) moment.setDate(moment.getDate() - 1)
+    // Steps back by minutes, because a change of daylight saving time repeats or skips some.
+    const moment = new Date(nowMs - (nowMs % 60_000))
+    while (moment.getHours() !== Number(hour) || moment.getMinutes() !== Number(minute))
+      moment.setTime(moment.getTime() - 60_000)
     return moment.getTime()
   }
   const [day = '', clock = '00:00', ...more] = text.trim().split(/[Tt ]+/)

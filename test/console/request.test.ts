@@ -1,0 +1,12 @@
+/** Which failures of the console's requests are temporary. */
+import { type ApiError, get } from '@leasehold/console/api/request.js'
+import t from '#tap'
+
+t.test('a rejection by an older member is temporary, so a poll keeps its data', async (t) => {
+  const isTemporary = (detail: string) => {
+    globalThis.fetch = async () => Response.json({ code: 'INVALID_ARGUMENT', detail }, { status: 400 })
+    return get('leases?waiting=true').catch((error: ApiError) => error.isTemporary)
+  }
+  t.equal(await isTemporary('unknown query parameter: "waiting"'), true)
+  t.equal(await isTemporary('after must be the next of a page with order=age'), false)
+})
