@@ -3,7 +3,7 @@
 import type { Clocks } from '../time/clocks.js'
 import type { KeyQueues } from './key-queues.js'
 import type { Reservation } from './reservation.js'
-import type { Admission } from './types.js'
+import type { Admission, TryTakeResult } from './types.js'
 
 /** A registered symbol, because the middleware may come from another copy of this library than the client. */
 export const INTERNALS: unique symbol = Symbol.for('leasehold.quota.internals')
@@ -22,6 +22,8 @@ export interface QuotaInternals {
   /** The middleware's access to its markers. Clients before 0.4.0 lack these three. */
   readonly clocks: Clocks
   check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
+  /** A `tryTake` that a `take` follows if it is denied, so that only the result of that one is counted. */
+  tryBeforeTake?(tokens: number): TryTakeResult
   /** Adjusts only the key's rates. */
   adjust(key: string, tokens: number): Promise<unknown>
 }

@@ -254,6 +254,7 @@ export class KeyQueue {
     this.#sentMs = nowMs
     this.#woken = false
     call.criticality = this.#waiting.criticality
+    call.takeDeadlineMs = timeout.deadlineMs
     call.submit()
     void call.result
       .then(

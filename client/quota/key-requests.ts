@@ -8,7 +8,7 @@ import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { AbandonedTakes } from './abandoned-takes.js'
 import type { MemberDeps } from './allowance-support.js'
-import { TakeCall } from './take-call.js'
+import { FollowedCall, TakeCall } from './take-call.js'
 import type { Admission, QuotaItem } from './types.js'
 
 export interface TakeDeps extends MemberDeps {
@@ -17,12 +17,17 @@ export interface TakeDeps extends MemberDeps {
 
 const ITEM_OPTIONS: KnownOptions<QuotaItem> = { quota: true, cost: true, key: true, plan: true }
 
+interface SendOptions extends RequestOptions {
+  /** A take follows this request, so the member must not count its denial. */
+  readonly isFollowed?: boolean
+}
+
 /** Takes from all `items` or from none. `peek` and `check` only read. Exhaustion is a result, not an error. */
 export function sendTake(
   deps: TakeDeps,
   mode: TakeMode,
   items: readonly QuotaItem[],
-  { signal, timeoutMs, criticality }: RequestOptions,
+  { signal, timeoutMs, criticality, isFollowed }: SendOptions,
   isReservation = false,
 ): Promise<Admission> {
   const checkedItems = checked(() =>
@@ -34,7 +39,8 @@ export function sendTake(
   )
   if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
   const { abandonedTakes, calls, clocks } = deps
-  const call = new TakeCall({ mode, items: checkedItems })
+  const take = { mode, items: checkedItems }
+  const call = isFollowed ? new FollowedCall(deps, take) : new TakeCall(take)
   const stopListening = onAbort(signal, () => {
     if (call.state === STATE.idle && call.id !== 0) return
     calls.withdraw(call)

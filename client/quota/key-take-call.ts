@@ -7,6 +7,7 @@ import {
   encodeRequest,
   OP,
   QUOTA_OPS,
+  TAKE_COUNTS_REVISION,
   TAKE_WAIT_MS_MIN,
   type TakeRequest,
   WAITING_TAKES_REVISION,
@@ -30,6 +31,8 @@ export class KeyTakeCall extends TakeCall {
   readonly #sinceMs: number
   #waitMs: number
   #canceled = false
+  /** When the oldest of its takes times out. Until then, a denial is followed by another request. */
+  takeDeadlineMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: Deps, take: TakeRequest, sinceMs: number, waitMs: number, earlier?: TakeCall) {
     super(take, earlier)
@@ -60,7 +63,9 @@ export class KeyTakeCall extends TakeCall {
       this.#canceled = true
       const answered = () => this.waits && this.#abandon(this.isQueued)
       const failed = () => this.waits && this.#abandon()
-      const fields = () => encodeRequest(QUOTA_OPS.cancelTake, { id: this.id })
+      const timedOut = this.#leftMs() === 0
+      const fields = () =>
+        encodeRequest(QUOTA_OPS.cancelTake, { id: this.id, ...(timedOut && this.#counts && { timedOut }) })
       const options = { op: OP.cancelTake, persistent: true, fields, answered, failed }
       calls.submit(new CallbackCall(options), this.#replyByMs())
     }
@@ -75,11 +80,21 @@ export class KeyTakeCall extends TakeCall {
     return encodeRequest(QUOTA_OPS.take, {
       take: this.take,
       ...(canWait(this.#deps) && { waitMs: this.#waitMs, ageMs }),
+      ...(this.#counts && !this.waits && { retriesWithinMs: this.#leftMs() }),
     })
   }
 
   override queuedForMs(): number {
     return this.#waitMs
+  }
+
+  get #counts(): boolean {
+    return this.#deps.connections.revision >= TAKE_COUNTS_REVISION
+  }
+
+  #leftMs(): number {
+    const leftMs = Math.floor(this.takeDeadlineMs - this.#deps.clocks.monotonicMs())
+    return Math.max(0, Math.min(leftMs, Number.MAX_SAFE_INTEGER))
   }
 
   #replyByMs(): number {

@@ -54,7 +54,8 @@ export class Quota implements AsyncDisposable {
         deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),
       clocks: deps.clocks,
       check: async (key, cost, plan, timeoutMs) =>
-        sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs }),
+        sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs, isFollowed: true }),
+      tryBeforeTake: (tokens) => this.#state.reporter.takes.withoutDenials(() => this.tryTake(tokens)),
       adjust: async (key, tokens) =>
         adjustKey(deps, { quota: name, key, tokens, takenAtMs: LONG_AGO_MS }, { timeoutMs: deps.timeoutMs }),
     }

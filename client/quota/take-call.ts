@@ -10,6 +10,7 @@ import {
   OK,
   OP,
   QUOTA_OPS,
+  TAKE_COUNTS_REVISION,
   TAKEN,
   type Taken,
   type TakeRequest,
@@ -18,6 +19,7 @@ import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
+import type { MemberDeps } from './allowance-support.js'
 import type { Admission } from './types.js'
 
 export class TakeCall extends Call {
@@ -61,6 +63,21 @@ export class TakeCall extends Call {
   override failed(error: LeaseholdError): void {
     this.inDoubt = this.executed === 'unknown'
     this.#reject(error)
+  }
+}
+
+/** A request that a take follows, whatever its result. Its denial is not counted. */
+export class FollowedCall extends TakeCall {
+  readonly #deps: MemberDeps
+
+  constructor(deps: MemberDeps, take: TakeRequest) {
+    super(take)
+    this.#deps = deps
+  }
+
+  override fields(): readonly unknown[] {
+    if (this.#deps.connections.revision < TAKE_COUNTS_REVISION) return super.fields()
+    return encodeRequest(QUOTA_OPS.take, { take: this.take, retriesWithinMs: Number.MAX_SAFE_INTEGER })
   }
 }
 

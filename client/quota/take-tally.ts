@@ -10,11 +10,35 @@ export class TakeTally {
   #denied = 0
   #shadowDenied = 0
   #firstDeniedMs = Number.NEGATIVE_INFINITY
+  #ignoresDenials = false
+  readonly #onFirstDenial: (nowMs: number) => void
+
+  constructor(onFirstDenial: (nowMs: number) => void) {
+    this.#onFirstDenial = onFirstDenial
+  }
+
+  get hasDenials(): boolean {
+    return this.#denied + this.#shadowDenied > 0
+  }
+
+  /** Runs a take whose denial is not final. An admission in shadow mode is final, and still counts. */
+  withoutDenials<T>(take: () => T): T {
+    this.#ignoresDenials = true
+    try {
+      return take()
+    } finally {
+      this.#ignoresDenials = false
+    }
+  }
 
   /** The quota is exhausted or paused. In shadow mode, the caller also counts the admission. */
   countDenial(isShadow: boolean, nowMs: number): void {
+    if (this.#ignoresDenials && !isShadow) return
     this.#dropStale(nowMs)
-    if (this.#denied + this.#shadowDenied === 0) this.#firstDeniedMs = nowMs
+    if (!this.hasDenials) {
+      this.#firstDeniedMs = nowMs
+      this.#onFirstDenial(nowMs)
+    }
     if (isShadow) this.#shadowDenied++
     else this.#denied++
   }

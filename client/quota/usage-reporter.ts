@@ -1,7 +1,7 @@
 /**
  * Reports an allotment's usage to the member if no draw is about to do so. Spent tokens are reported promptly, because
  * the bucket does not refill in their place until then. Unused tokens are returned before they expire, because they
- * would otherwise be lost. Reports are batched, and none is sent while the client holds no tokens.
+ * would otherwise be lost. Reports are batched. While the client holds no tokens, one is sent only for denials.
  */
 
 import { encodeRequest, OP, QUOTA_OPS, TAKE_COUNTS_REVISION } from '@leasehold/protocol'
@@ -20,6 +20,8 @@ const REPORT_MS_PER_TOKEN = 16
 /** Unused tokens are returned this long before they expire, so that the cluster receives them in time. */
 const RETURN_MS = 1_000
 const REPLY_MS_MAX = 500
+/** Denials that no other request has carried for this long get a report of their own. */
+const DENIALS_MS = 5_000
 
 export interface UsageReporterDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
   readonly timeline: Timeline
@@ -28,7 +30,8 @@ export interface UsageReporterDeps extends Pick<RequestDeps, 'calls' | 'clocks'>
 }
 
 export class UsageReporter {
-  readonly takes = new TakeTally()
+  readonly takes = new TakeTally((nowMs) => this.#deps.wheel.set(this.#denialsAlarm, nowMs + DENIALS_MS))
+  readonly #denialsAlarm = new Alarm(() => this.#sendDenials(false, () => {}))
   readonly #deps: UsageReporterDeps
   readonly #quota: string
   readonly #spec: CachedQuotaSpec
@@ -82,7 +85,8 @@ export class UsageReporter {
   /** Returns all unused tokens. Calls `done` once the member has replied, or cannot be reached. */
   close(done: () => void): void {
     this.#deps.wheel.clear(this.#alarm)
-    if (!this.#send(true, true, done)) done()
+    this.#deps.wheel.clear(this.#denialsAlarm)
+    if (!this.#send(true, true, done) && !this.#sendDenials(true, done)) done()
   }
 
   /** Sets the alarm for the next report or return. */
@@ -109,11 +113,23 @@ export class UsageReporter {
 
   /** Returns false if the allotment has expired, or its member is no longer connected. */
   #send(returnUnused: boolean, keepAlive: boolean, done: () => void): boolean {
-    const { calls, clocks, connections, timeline } = this.#deps
+    const { connections, timeline } = this.#deps
     const allotment = this.#allotment
     if (allotment === null || !allotment.isValid(timeline) || allotment.connection !== connections.generation)
       return false
     if (returnUnused) allotment.returnUnused()
+    return this.#submit(allotment, keepAlive, done)
+  }
+
+  /** Returns false if there are no denials to report, or no member is connected. */
+  #sendDenials(keepAlive: boolean, done: () => void): boolean {
+    const allotment = this.#allotment?.connection === this.#deps.connections.generation ? this.#allotment : null
+    const isCounted = this.#deps.connections.revision >= TAKE_COUNTS_REVISION
+    return isCounted && this.takes.hasDenials && this.#submit(allotment, keepAlive, done)
+  }
+
+  #submit(allotment: Allotment | null, keepAlive: boolean, done: () => void): boolean {
+    const { calls, clocks, connections } = this.#deps
     if (!connections.open) return false
     const fields = () =>
       encodeRequest(QUOTA_OPS.draw, { quota: this.#quota, wanted: 0, least: 0, ...this.report(allotment) })

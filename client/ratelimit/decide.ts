@@ -361,7 +361,8 @@ function endOf(
 /** Returns null on a Leasehold error. The cached limit may be stale, so the caller then asks the cluster. */
 function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResult | null {
   try {
-    return quota.tryTake(cost)
+    const internals = (quota as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+    return internals?.tryBeforeTake?.(cost) ?? quota.tryTake(cost)
   } catch (error) {
     if (error instanceof LeaseholdError) return null
     throw error

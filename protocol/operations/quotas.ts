@@ -247,6 +247,11 @@ export const QUOTA_OPS = {
           tag: 3,
           format: QUOTA_FORMAT,
         }),
+        /** That of TakeRequest. It requires TAKE_COUNTS_REVISION. */
+        retriesWithinMs: tagged(natural('A denial with a shorter retry time is not final'), {
+          tag: 4,
+          format: QUOTA_FORMAT,
+        }),
       },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],
@@ -260,7 +265,11 @@ export const QUOTA_OPS = {
   cancelTake: query({
     ...USE,
     number: 41,
-    fields: { id: natural("The ID of the take's request") },
+    fields: {
+      id: natural("The ID of the take's request"),
+      /** It requires TAKE_COUNTS_REVISION. */
+      timedOut: tagged(flag('Its wait has run out, so it counts as denied'), { tag: 1, format: QUOTA_FORMAT }),
+    },
     reply: EMPTY,
     workClass: 'release',
     permissions: null,

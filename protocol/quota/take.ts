@@ -38,6 +38,8 @@ export interface TakeRequest {
   readonly ageMs?: number | undefined
   /** Its caller has given up, so it only finds out whether allowances were charged for an earlier attempt. */
   readonly abandoned?: boolean | undefined
+  /** Its sender asks again if a denial's retry time is below this, so such a denial is not counted. */
+  readonly retriesWithinMs?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */

@@ -20,7 +20,7 @@ export const WAITING_TAKES_REVISION = 3
 /** Adds allowances, and the state of each limit in replies. */
 export const ALLOWANCES_REVISION = 3
 
-/** Adds the counts of locally decided takes to draws. */
+/** Adds the counts of locally decided takes to draws, and lets a client mark which denials are final. */
 export const TAKE_COUNTS_REVISION = 3
 
 /** The newest revision that this release speaks. */

@@ -57,8 +57,10 @@ export class GatewayConnection implements ReplySink {
     this.#checks.set(id, check)
     const item = plan === undefined ? { quota, cost, key } : { quota, cost, key, plan }
     const header = { id, attempt: 1, remainingMs: timeoutMs, bodyBytes: 0, criticality: CRITICALITY.default }
+    // Only the last key's denial rejects the request.
+    const retriesWithinMs = keys.length > 1 ? Number.POSITIVE_INFINITY : undefined
     this.#dispatcher.beginFrame()
-    this.#dispatcher.submit({ op: OP.take, take: { mode: TAKE.all, items: [item] } }, header)
+    this.#dispatcher.submit({ op: OP.take, take: { mode: TAKE.all, items: [item], retriesWithinMs } }, header)
     this.#dispatcher.endFrame()
     if (!this.#checks.has(id)) return
     // After a stall of this process, the decision may already be in a socket's buffer.

@@ -148,7 +148,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
   #route(request: ClientCommand | Query, header: Header): void {
     if (isChange(request.op)) this.#submit(request as ClientCommand, header)
     else if (request.op === OP.take) this.#submitTake(this.#takeOf(request, header), header)
-    else if (request.op === OP.cancelTake) this.#cancelTake(request.id, header)
+    else if (request.op === OP.cancelTake) this.#cancelTake(request, header)
     else if (request.op === OP.draw) this.#submitDraw(request, header)
     else if (request.op === OP.keyChange) this.#submitKeyChange(request, header)
     else if (request.op === OP.keyGrant) this.#submitGrant(request, header)
@@ -290,7 +290,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
-  #takeOf({ take, waitMs, ageMs, abandoned }: Message<'take'>, { id }: Header): TakeRequest {
+  #takeOf({ take, waitMs, ageMs, abandoned, retriesWithinMs }: Message<'take'>, { id }: Header): TakeRequest {
     if (this.#sink.notify === undefined) return take
     const { mode, items } = take
     this.#sessionKey ||= `${this.#sender.principal} ${this.#sender.scope}`
@@ -300,6 +300,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
       waitMs,
       ageMs,
       abandoned,
+      retriesWithinMs,
       idempotencyKey: this.#sessionKey,
       requestId: id,
       countsAttempts: true,
@@ -331,9 +332,12 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A take that is already in the log is answered first, so that its client can refund it. */
-  #cancelTake(id: number, header: Header): void {
+  #cancelTake({ id, timedOut }: Message<'cancelTake'>, header: Header): void {
     const ticket = ticketOf(this.#table.occupy(OP.cancelTake, header, this.#nowMs))
     const cancel = (): void => {
+      const take = this.#table.findQueued(takeKey(id))?.take
+      if (timedOut && take)
+        this.#intake.quotas.activity.countDenial(take.items, false, this.#intake.clock.monotonicMs())
       this.#table.dequeue(takeKey(id))
       this.reply(ticket, header.attempt, OK, [])
     }

@@ -130,6 +130,8 @@ export const QUOTA_LIMITS = {
   activityQuotasMax: LIMITS.quotasMax + 2_000,
   /** Number of counters in one period's sketch of denied keys, over all quotas. */
   deniedKeyCounters: 2_048,
+  /** A quota's first keys in each period are counted outside the sketch, up to `deniedKeyCounters` over all quotas. */
+  deniedKeysExactPerQuota: 128,
   /** Maximum size of the rows that a member reports. The answer to a peer's query is limited to 64 KiB. */
   activityReportBytesMax: 49_152,
 

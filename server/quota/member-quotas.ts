@@ -96,7 +96,7 @@ export class MemberQuotas implements QuotaService {
     )
     this.#telemetry = telemetry
     const secret = random.bytes(SECRET_BYTES)
-    this.activity = new QuotaActivity(secret)
+    this.activity = new QuotaActivity(secret, (name) => replica.state.quota(name)?.made ?? -1)
     this.#keyed = new KeyedLimiter({
       ...options,
       secret,
@@ -262,6 +262,8 @@ export class MemberQuotas implements QuotaService {
 
   /** Loads the persisted per-key buckets. Must be called after the state is recovered and before the first request. */
   load(): Promise<void> {
+    const { quotas } = this.#replica.state.listQuotas({ prefix: '', after: null, limit: 1 })
+    if (quotas.length > 0) this.activity.restarted(this.#clock.monotonicMs())
     return this.#keyed.load(this.#clock.monotonicMs())
   }
 

@@ -167,7 +167,7 @@ t.test('a shadow quota sends no RateLimit headers, from its first token on', asy
 })
 
 t.test('CORS preflights', async (t) => {
-  const { check, telemetry } = await fixture(t)
+  const { api, check, telemetry } = await fixture(t)
   const preflight = {
     'x-forwarded-method': 'OPTIONS',
     origin: 'https://a.test',
@@ -186,7 +186,10 @@ t.test('CORS preflights', async (t) => {
   t.equal(await admitted(byKey, { ...preflight, 'x-forwarded-method': ['OPTIONS', 'GET'] }), 0)
 
   const byAddress = 'by=address&preflights=separate'
+  const denials = async (): Promise<number> => (await api('GET', 'quotas/api%2Fkeys/activity')).takes.denied
+  const deniedBefore = await denials()
   t.equal(await admitted(byAddress, { ...preflight, 'x-forwarded-for': '203.0.113.1' }), 6, 'they stay limited')
+  t.equal((await denials()) - deniedBefore, 2, 'only rejected requests count as denied')
   const real = { 'x-forwarded-for': '203.0.113.2' }
   const statuses: number[] = []
   for (let at = 0; at < 4; at++)

@@ -1,4 +1,5 @@
 /** A member's counts of recent takes, and the reports of clients that decide takes locally. */
+import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { type ActivityQuery, QUOTA_LIMITS as L, QuotaActivity } from '@leasehold/server/quota'
 import t from '#tap'
@@ -9,7 +10,7 @@ function start() {
   const count = (code: number) => (quota: string, key: string | null, nowMs: number) =>
     activity.countReply({ mode: TAKE.all, items: [{ quota, key, cost: 1 }] }, code, [], nowMs)
   const report = (query: ActivityQuery, nowMs: number) => activity.report(query, nowMs, nowMs)
-  return { admit: count(OK), deny: count(ERRORS.QUOTA_EXCEEDED.wire), report }
+  return { activity, admit: count(OK), deny: count(ERRORS.QUOTA_EXCEEDED.wire), report }
 }
 
 const keysOf = (quota: string): ActivityQuery => ({ kind: 'keys', quota, key: null })
@@ -31,14 +32,35 @@ t.test('in a flood of denied keys, counts are lower bounds within the error, and
   const { deny, report } = start()
   for (let at = 0; at < 3 * L.deniedKeyCounters; at++) {
     deny('flood', `${at}`.padEnd(255, '\u0001'), 0)
-    if (at % 64 === 0) deny('flood', 'heavy', 0)
+    if (at % 64 === 0 && at >= L.deniedKeysExactPerQuota) deny('flood', 'heavy', 0)
   }
   const flood = report(keysOf('flood'), 0)
   const [key, , denied] = flood.keys![0]!
   t.equal(key, 'heavy')
-  t.ok(denied <= 96 && denied + flood.keyError! >= 96 && flood.keyError! < 8)
+  t.ok(denied <= 94 && denied + flood.keyError! >= 94 && flood.keyError! < 8)
   t.ok(JSON.stringify(flood).length < L.activityReportBytesMax + 100)
   t.equal(report(keysOf('other'), 0).keyError, 0, 'a quota without denials has no error')
+})
+
+t.test('a flood of denied keys does not hide those of another quota', async (t) => {
+  const { deny, report } = start()
+  deny('quiet', 'before', 0)
+  for (let at = 0; at < 3 * L.deniedKeyCounters; at++) deny('flood', `${at}`, 0)
+  for (const key of ['after', 'after']) deny('quiet', key, 0)
+  const keys = [
+    ['after', 0, 2, 0],
+    ['before', 0, 1, 0],
+  ]
+  t.strictSame(report(keysOf('quiet'), 0), { quotas: [['quiet', 0, 3, 0]], keys, keyError: 0 })
+})
+
+t.test('reports are partial for 5 minutes after a restart', async (t) => {
+  const { activity, report } = start()
+  activity.restarted(1_000)
+  t.strictSame(
+    [300_999, 301_000].map((nowMs) => report(keysOf('q'), nowMs).isPartial),
+    [true, undefined],
+  )
 })
 
 t.test('the number of quotas with counts is limited, and the most denied of a prefix come first', async (t) => {
@@ -70,3 +92,73 @@ for (const shadow of [false, true])
     const { admitted, denied, shadowDenied } = fleet.takesOf('q')
     t.strictSame([admitted, denied, shadowDenied], shadow ? [23, 0, 22] : [1, 22, 0])
   })
+
+const countsOf = (fleet: Fleet) => Object.values(fleet.takesOf('q'))
+const request = () => new Request('http://app.test/')
+
+t.test('the middleware counts each request once, and its last denials are reported too', async (t) => {
+  const fleet = await Fleet.of(1)
+  await fleet.set('q', { bandwidths: [{ tokens: 3, perMs: 86_400_000 }] })
+  const handle = rateLimitFetch(fleet.client(), 'q')(() => new Response())
+  for (let at = 0; at < 13; at++) await fleet.until(handle(request()))
+  await fleet.run(6_000)
+  t.strictSame(countsOf(fleet), [3, 10, 0])
+})
+
+t.test('the checks of a middleware with count are not denials', async (t) => {
+  const fleet = await Fleet.of(1)
+  await fleet.set('q', { bandwidths: [{ tokens: 2, perMs: 60_000 }], perKey: true })
+  const limit = rateLimitFetch(fleet.client(), 'q', { key: () => 'k', count: [401], wait: '1s' })
+  const handle = limit(() => fleet.sleep(400).then(() => new Response(null, { status: 401 })))
+  const responses = await fleet.until(
+    Promise.all([0, 50, 100].map((ms) => fleet.sleep(ms).then(() => handle(request())))),
+  )
+  t.strictSame(
+    responses.map(({ status }) => status),
+    [401, 401, 429],
+  )
+  t.strictSame(countsOf(fleet), [2, 1, 0])
+})
+
+t.test('a take that waits for a key is denied only if it gets no tokens', async (t) => {
+  const fleet = await Fleet.of(1)
+  await fleet.set('q', { bandwidths: [{ tokens: 1, perMs: 1_000 }], perKey: true })
+  const [one, other] = [fleet.client().quota('q'), fleet.client().quota('q')]
+  const take = (timeout: number, quota = one) =>
+    quota.take(1, { key: 'k', timeout }).then(
+      () => 'ok',
+      ({ code }) => code,
+    )
+  for (let at = 0; at < 3; at++) await fleet.until(take(10_000))
+  t.strictSame(countsOf(fleet), [3, 0, 0])
+  t.equal(await fleet.until(take(100)), 'QUOTA_EXCEEDED')
+  t.strictSame(countsOf(fleet), [3, 1, 0], 'rejected at once')
+  const results = await fleet.until(Promise.all([take(1_500), take(1_500, other)]))
+  await fleet.run(100)
+  t.strictSame(
+    [results.sort(), countsOf(fleet)],
+    [
+      ['QUOTA_EXCEEDED', 'ok'],
+      [4, 2, 0],
+    ],
+    'another take got the token',
+  )
+})
+
+t.test('a take that times out in the queue of a key is denied, and an aborted one is not', async (t) => {
+  const fleet = await Fleet.of(1)
+  await fleet.set('q', { bandwidths: [{ tokens: 1, perMs: 1_000 }], perKey: true })
+  const quota = fleet.client().quota('q')
+  await fleet.until(quota.take(1, { key: 'k' }))
+  const controller = new AbortController()
+  const aborted = quota.take(1, { key: 'k', timeout: 5_000, signal: controller.signal }).catch(({ code }) => code)
+  await fleet.run(100)
+  controller.abort()
+  await fleet.run(100)
+  t.strictSame([await aborted, countsOf(fleet)], ['ABORTED', [1, 0, 0]])
+  const late = quota.take(1, { key: 'k', timeout: 1_500 }).catch(({ code }) => code)
+  await fleet.run(100)
+  await fleet.set('q', { bandwidths: [{ tokens: 1, perMs: 60_000 }], perKey: true })
+  await fleet.run(2_000)
+  t.strictSame([await late, countsOf(fleet)], ['QUOTA_EXCEEDED', [1, 1, 0]])
+})

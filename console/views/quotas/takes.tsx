@@ -55,5 +55,9 @@ function Charts({ quota, activity }: { quota: Quota; activity: QuotaActivity }):
 
 export function MissingMembers({ members }: { members: readonly string[] | undefined }): JSX.Element | null {
   if (members === undefined) return null
-  return <Notice tone="warn">Takes at {visible(members.join(', '))} are not counted: no report arrived.</Notice>
+  return (
+    <Notice tone="warn">
+      Takes at {visible(members.join(', '))} may be missing, because of a recent restart or no report.
+    </Notice>
+  )
 }

@@ -81,7 +81,10 @@ export class ClusterQuotaActivity {
   #coverage(reports: readonly MemberReport[]): { missingMembers?: string[] } {
     const addresses = this.#context.replica.state.configuration?.addresses ?? {}
     const members = new Set<string>(Object.keys(addresses).map(memberOf))
-    for (const { member } of reports) members.delete(member)
+    for (const { member, isPartial } of reports) {
+      if (isPartial) members.add(member)
+      else members.delete(member)
+    }
     return members.size === 0 ? {} : { missingMembers: [...members].sort() }
   }
 

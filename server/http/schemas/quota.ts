@@ -125,7 +125,8 @@ export const TakeCounts = Type.Object(
 )
 const MissingMembers = Type.Optional(
   Type.Array(Type.String(), {
-    description: 'Members whose takes are not counted, because they did not report in time',
+    description:
+      'Members whose takes are not all counted: they did not report in time, or restarted in the last 5 minutes',
   }),
 )
 

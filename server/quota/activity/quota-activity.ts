@@ -2,9 +2,9 @@
  * Counts the takes that this member has answered in the last minutes, per quota, and their denials per key. Each take
  * is counted by the member that replies to it, so the members' counts add up, whichever of them leads.
  *
- * Counting allocates only for the first take of a quota, and once per period for a sketch.
+ * Counts belong to one incarnation of a quota: one that is deleted and created again starts from zero.
  */
-import { type DrawRequest, ERRORS, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
+import { type DrawRequest, ERRORS, EXCEEDED, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { KeyHash } from '../top-keys/key-hash.js'
 import { WindowedCounts } from '../top-keys/windowed-counts.js'
@@ -12,37 +12,53 @@ import { deniedItemOf } from './denied-item.js'
 import { type ActivityQuery, type ActivityReport, type CountRow, denialsIn, mostDeniedFirst } from './report.js'
 import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
 
+const newKeyCounts = () => new WindowedCounts<string>(L.deniedKeyCounters, L.deniedKeysExactPerQuota, L.activityPeriods)
+
 export class QuotaActivity {
   readonly #hash: KeyHash
+  readonly #madeOf: (quota: string) => number
   readonly #quotas = new Map<string, StepCounts>()
-  readonly #deniedKeys = new WindowedCounts<string>(L.deniedKeyCounters, L.activityPeriods)
-  readonly #shadowDeniedKeys = new WindowedCounts<string>(L.deniedKeyCounters, L.activityPeriods)
+  readonly #deniedKeys = newKeyCounts()
+  readonly #shadowDeniedKeys = newKeyCounts()
   #step = 0
   #stepEndMs = 0
+  #partialUntilMs = Number.NEGATIVE_INFINITY
 
-  /** `secret` only protects against hash flooding. All times are on the monotonic clock. */
-  constructor(secret: Uint8Array) {
+  /**
+   * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created. All times
+   * are on the monotonic clock.
+   */
+  constructor(secret: Uint8Array, madeOf: (quota: string) => number = () => 0) {
+    this.#madeOf = madeOf
     this.#hash = new KeyHash(secret)
   }
 
   /**
    * Counts a take by its final reply. An admission counts for each item, and a denial for the item that caused it.
-   * A `check` counts only if it is denied, because its caller then rejects a request without a take.
+   * A `check` counts only if it is denied, because its caller then rejects a request without a take. A denial does not
+   * count if its sender is going to ask again.
    */
-  countReply({ mode, items }: TakeRequest, code: number, fields: readonly unknown[], nowMs: number): void {
+  countReply(take: TakeRequest, code: number, fields: readonly unknown[], nowMs: number): void {
+    const { mode, items, retriesWithinMs } = take
     if (mode === TAKE.peek || (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire)) return
+    if (code !== OK && retriesWithinMs !== undefined && EXCEEDED.decode(fields).retryAfterMs < retriesWithinMs) return
     this.#advance(nowMs)
     if (code === OK && mode !== TAKE.check)
       for (let at = 0; at < items.length; at++) this.#countsOf(items[at]!.quota).add(ADMITTED, 1, this.#step)
     // `how` is the only string of an admission.
     if (code === OK && (mode === TAKE.check || !fields.includes('shadow'))) return
+    this.countDenial(items, code === OK, nowMs)
+  }
+
+  countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number): void {
+    this.#advance(nowMs)
     const { quota, key } = deniedItemOf(items)
     const counts = this.#countsOf(quota)
-    counts.add(code === OK ? SHADOW_DENIED : DENIED, 1, this.#step)
+    counts.add(isShadow ? SHADOW_DENIED : DENIED, 1, this.#step)
     counts.lastDeniedStep = this.#step
     if (key === null) return
-    const sketch = code === OK ? this.#shadowDeniedKeys : this.#deniedKeys
-    sketch.add(quota, key, this.#hash.ofKey(counts.hash, key), this.#period)
+    const sketch = isShadow ? this.#shadowDeniedKeys : this.#deniedKeys
+    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period)
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */
@@ -61,9 +77,19 @@ export class QuotaActivity {
     this.#countsOf(quota).add(SPENT, tokens, this.#step)
   }
 
+  /** Records that an earlier process of this member may have had counts. */
+  restarted(nowMs: number): void {
+    this.#partialUntilMs = nowMs + L.activitySeriesSteps * L.activityStepMs
+  }
+
   /** A series ends at the step boundary that is nearest to `endMs`. Counts always extend to the present. */
   report(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
     this.#advance(nowMs)
+    const report = this.#answer(query, endMs)
+    return nowMs < this.#partialUntilMs ? { ...report, isPartial: true } : report
+  }
+
+  #answer(query: ActivityQuery, endMs: number): ActivityReport {
     switch (query.kind) {
       case 'denied':
         return { quotas: this.#mostDenied(query.prefixes) }
@@ -94,18 +120,26 @@ export class QuotaActivity {
     for (const [name, { lastStep }] of this.#quotas) if (lastStep <= this.#step - STEPS_KEPT) this.#quotas.delete(name)
   }
 
+  #find(quota: string): StepCounts | undefined {
+    const counts = this.#quotas.get(quota)
+    if (counts === undefined || counts.made === this.#madeOf(quota)) return counts
+    this.#quotas.delete(quota)
+    return undefined
+  }
+
   #countsOf(quota: string): StepCounts {
-    const known = this.#quotas.get(quota)
+    const known = this.#find(quota)
     if (known !== undefined) return known
     // Only deleted quotas can exceed the limit. Dropping the oldest entry loses nothing but recent counts.
     if (this.#quotas.size >= L.activityQuotasMax) this.#quotas.delete(this.#quotas.keys().next().value!)
-    const counts = new StepCounts(this.#hash.ofQuota(quota), this.#step)
+    const counts = new StepCounts(quota, this.#madeOf(quota), this.#hash.ofQuota(quota), this.#step)
     this.#quotas.set(quota, counts)
     return counts
   }
 
   #rowOf(quota: string): CountRow {
-    const sum = (kind: number) => this.#quotas.get(quota)?.sumFrom(kind, this.#firstStep) ?? 0
+    const counts = this.#find(quota)
+    const sum = (kind: number) => counts?.sumFrom(kind, this.#firstStep) ?? 0
     return [quota, sum(ADMITTED), sum(DENIED), sum(SHADOW_DENIED)]
   }
 
@@ -113,13 +147,13 @@ export class QuotaActivity {
     const rows: CountRow[] = []
     const firstStep = this.#firstStep
     for (const [name, { lastDeniedStep }] of this.#quotas)
-      if (lastDeniedStep >= firstStep && prefixes.some((prefix) => name.startsWith(prefix)))
+      if (lastDeniedStep >= firstStep && prefixes.some((prefix) => name.startsWith(prefix)) && this.#find(name))
         rows.push(this.#rowOf(name))
     return fitReport(rows.sort(mostDeniedFirst))
   }
 
   #seriesOf(quota: string, endMs: number): NonNullable<ActivityReport['series']> {
-    const counts = this.#quotas.get(quota)
+    const counts = this.#find(quota)
     const first = Math.round(endMs / L.activityStepMs) - L.activitySeriesSteps
     const of = (kind: number) =>
       Array.from({ length: L.activitySeriesSteps }, (_, at) => counts?.at(kind, first + at) ?? 0)
@@ -127,8 +161,9 @@ export class QuotaActivity {
   }
 
   #keysOf(quota: string, only: string | null): Pick<ActivityReport, 'keys' | 'keyError'> {
-    const denied = this.#deniedKeys.read(quota, this.#period)
-    const shadow = this.#shadowDeniedKeys.read(quota, this.#period)
+    const id = this.#find(quota)?.id ?? ''
+    const denied = this.#deniedKeys.read(id, this.#period)
+    const shadow = this.#shadowDeniedKeys.read(id, this.#period)
     const names = only === null ? new Set([...denied.counts.keys(), ...shadow.counts.keys()]) : [only]
     const rows = [...names].map((key): CountRow => [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0])
     const keys = fitReport(rows.sort(mostDeniedFirst))

@@ -22,6 +22,8 @@ export type CountRow = readonly [name: string, admitted: number, denied: number,
 
 export interface ActivityReport {
   readonly quotas: readonly CountRow[]
+  /** The member has restarted within the last 5 minutes, and lost its earlier counts. */
+  readonly isPartial?: true
   /** Admissions are not counted per key. */
   readonly keys?: readonly CountRow[]
   /** The most by which the denials of any key, listed or not, are too low. */

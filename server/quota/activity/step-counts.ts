@@ -12,6 +12,10 @@ const WIDTH = SERIES_KINDS.length
 
 export class StepCounts {
   readonly hash: number
+  /** The version at which the quota was created. */
+  readonly made: number
+  /** Distinguishes the quota from a deleted one of the same name. */
+  readonly id: string
   /** The latest step that has a count. */
   lastStep: number
   /** The latest step that has a denial, real or in shadow mode. */
@@ -19,7 +23,9 @@ export class StepCounts {
   /** Exact up to 16 million per step, in half the memory of doubles. */
   readonly #counts = new Float32Array(STEPS_KEPT * WIDTH)
 
-  constructor(hash: number, step: number) {
+  constructor(name: string, made: number, hash: number, step: number) {
+    this.made = made
+    this.id = `${made} ${name}`
     this.hash = hash
     this.lastStep = step
   }

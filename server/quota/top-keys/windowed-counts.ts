@@ -1,6 +1,7 @@
 /**
- * Counts events per key over a sliding window, with one Space-Saving sketch for each period of the window. The counts
- * are exact while a period has fewer keys than counters. Otherwise they are lower bounds with a known error.
+ * Counts events per key over a sliding window of periods. In each period, the first keys of every group are counted
+ * exactly, so a flood of keys in one group cannot hide those of another. All other keys share a Space-Saving sketch.
+ * Its counts are exact while it has fewer keys than counters, and otherwise lower bounds with a known error.
  */
 import { CounterHeap } from './counter-heap.js'
 
@@ -10,46 +11,67 @@ export interface KeyCounts {
   readonly error: number
 }
 
+interface Period<Group> {
+  readonly exact: Map<Group, Map<string, number>>
+  /** The number of keys in `exact`, over all groups. */
+  exactKeys: number
+  sketch: CounterHeap<Group> | null
+}
+
 export class WindowedCounts<Group> {
   readonly #counters: number
-  readonly #periods: number
-  /** By period number, in ascending order. A period without events has no sketch. */
-  readonly #sketches = new Map<number, CounterHeap<Group>>()
+  readonly #exactPerGroup: number
+  readonly #periodsKept: number
+  /** By period number, in ascending order. A period without events has no entry. */
+  readonly #periods = new Map<number, Period<Group>>()
 
-  constructor(counters: number, periods: number) {
+  /** A period has up to `counters` exact counts, and as many counters in its sketch. */
+  constructor(counters: number, exactPerGroup: number, periods: number) {
     this.#counters = counters
-    this.#periods = periods
+    this.#exactPerGroup = exactPerGroup
+    this.#periodsKept = periods
   }
 
   /** `period` must never decrease. */
   add(group: Group, key: string, hash: number, period: number): void {
-    const sketch = this.#sketches.get(period) ?? this.#start(period)
-    sketch.add(group, key, hash, 1)
+    const current = this.#periods.get(period) ?? this.#start(period)
+    const exact = current.exact.get(group)
+    const count = exact?.get(key)
+    if (count !== undefined) exact!.set(key, count + 1)
+    else if (current.exactKeys < this.#counters && (exact?.size ?? 0) < this.#exactPerGroup) {
+      current.exact.set(group, (exact ?? new Map()).set(key, 1))
+      current.exactKeys++
+    } else {
+      current.sketch ??= new CounterHeap(this.#counters)
+      current.sketch.add(group, key, hash, 1)
+    }
   }
 
   /** The keys of one group, in the window that ends with `period`. */
   read(group: Group, period: number): KeyCounts {
     this.#expire(period)
     const counts = new Map<string, number>()
+    const add = (key: string, count: number) => counts.set(key, (counts.get(key) ?? 0) + count)
     let error = 0
-    for (const sketch of this.#sketches.values()) {
+    for (const { exact, sketch } of this.#periods.values()) {
+      for (const [key, count] of exact.get(group) ?? []) add(key, count)
+      if (sketch === null) continue
       // A counter may have inherited up to this much from the key that it replaced.
       const { minWeight } = sketch
       error += minWeight
-      for (const { key, weight } of sketch.ofGroup(group))
-        if (weight > minWeight) counts.set(key, (counts.get(key) ?? 0) + weight - minWeight)
+      for (const { key, weight } of sketch.ofGroup(group)) if (weight > minWeight) add(key, weight - minWeight)
     }
     return { counts, error }
   }
 
-  #start(period: number): CounterHeap<Group> {
+  #start(period: number): Period<Group> {
     this.#expire(period)
-    const sketch = new CounterHeap<Group>(this.#counters)
-    this.#sketches.set(period, sketch)
-    return sketch
+    const started = { exact: new Map(), exactKeys: 0, sketch: null }
+    this.#periods.set(period, started)
+    return started
   }
 
   #expire(period: number): void {
-    for (const old of this.#sketches.keys()) if (old <= period - this.#periods) this.#sketches.delete(old)
+    for (const old of this.#periods.keys()) if (old <= period - this.#periodsKept) this.#periods.delete(old)
   }
 }

@@ -26,7 +26,7 @@ const checkResponse = createChecker((await cluster.until(apps[0]!.inject('/opena
 let requests = 0
 
 /** Sends each request to the next member, and checks the response against the OpenAPI document. */
-async function api(method: 'GET' | 'PUT' | 'POST', path: string, payload?: object, at = requests++ % 3) {
+async function api(method: 'GET' | 'PUT' | 'POST' | 'DELETE', path: string, payload?: object, at = requests++ % 3) {
   const url = `/v1/quotas${path}`
   const response = await cluster.until(apps[at]!.inject({ method, url, ...(payload && { payload }) }))
   const [status, body] = [response.statusCode, response.json()]
@@ -153,6 +153,20 @@ t.test('the list has the quotas with denials, and the admissions of members that
   await cluster.advance(1_000)
   t.strictSame((await list()).missingMembers, [cluster.members[2]!.replica.status.memberId])
   older = -1
+})
+
+t.test('a quota that is deleted and created again starts from zero, and a changed one does not', async (t) => {
+  await create({ g: { ...perDay(1), perKey: true } })
+  await take(4, 'g', { key: 'old' })
+  await create({ g: { ...perDay(2), perKey: true } })
+  t.strictSame(await takesOf('g'), [1, 3, 0])
+  await api('DELETE', '/g')
+  await create({ g: { ...perDay(1), perKey: true } })
+  await cluster.advance(1_000)
+  t.strictSame((await api('GET', '?order=denied&prefix=g')).body.quotas, [])
+  await take(2, 'g', { key: 'new' })
+  await cluster.advance(1_000)
+  t.strictSame([await takesOf('g'), await keysOf('g')], [[1, 1, 0], [['new', 1, 0]]])
 })
 
 t.test('invalid queries are rejected', async (t) => {

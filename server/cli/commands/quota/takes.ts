@@ -11,7 +11,8 @@ export function takesText({ admitted, denied, shadowDenied }: Body<'TakeCounts'>
 }
 
 export function warnOfMissing({ missingMembers }: { readonly missingMembers?: readonly string[] }, io: Io): void {
-  if (missingMembers !== undefined) io.err(`takes at ${missingMembers.join(', ')} are not counted: no report arrived\n`)
+  if (missingMembers !== undefined)
+    io.err(`takes at ${missingMembers.join(', ')} may be missing, because of a recent restart or no report\n`)
 }
 
 /** Null if the server is too old to count takes. */
