@@ -109,5 +109,8 @@ export const KEPT_USAGE_FORMAT = 5
 /** Stores when each grant and each wait began. */
 export const START_TIME_FORMAT = 5
 
+/** Records elections and membership changes. */
+export const CLUSTER_EVENTS_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -15,6 +15,7 @@ export * from './core.js'
 export * from './formats.js'
 export * from './history/bodies.js'
 export * from './history/canonical.js'
+export * from './history/cluster-events.js'
 export type {
   AccessEvent,
   ChainedEvent,
@@ -24,7 +25,7 @@ export type {
   PoolEvent,
   QuotaEvent,
 } from './history/events.js'
-export { EVENT_TYPES, isOfLease, isOfPool, revisionOfEvent } from './history/events.js'
+export { EVENT_GROUPS, EVENT_TYPES, isOfLease, isOfPool, parseEventTypes, revisionOfEvent } from './history/events.js'
 export * from './history/verify-chain.js'
 export * from './operations/allowances.js'
 export * from './operations/cluster.js'

@@ -4,6 +4,7 @@
  */
 import type { ClusterMs, FencingToken, HistorySeq, Term, WallMs } from '../brands.js'
 import type { LossReason } from '../errors.js'
+import { invalidValue } from '../protocol-error.js'
 import { CONTROLS_REVISION, FIRST_REVISION } from '../wire/revision.js'
 
 /** Events about a pool, its workers and its assigned shards. */
@@ -42,6 +43,24 @@ export type QuotaEvent = (typeof QUOTA_EVENTS)[number]
 export const EVENT_TYPES = [...LEASE_EVENTS, ...QUOTA_EVENTS, ...POOL_EVENTS, ...ACCESS_EVENTS] as const
 /** What happened in a history event. */
 export type EventType = (typeof EVENT_TYPES)[number]
+
+/** The names by which a filter selects several types. */
+export const EVENT_GROUPS = {
+  lease: LEASE_EVENTS,
+  quota: QUOTA_EVENTS,
+  pool: POOL_EVENTS,
+  access: ACCESS_EVENTS,
+} as const
+
+/** Parses a comma-separated list of event types and groups. Throws ProtocolError INVALID_ARGUMENT. */
+export function parseEventTypes(list: string, field: string): ReadonlySet<EventType> {
+  const typesOf = (word: string): readonly EventType[] => {
+    if (Object.hasOwn(EVENT_GROUPS, word)) return EVENT_GROUPS[word as keyof typeof EVENT_GROUPS]
+    if (EVENT_TYPES.includes(word as EventType)) return [word as EventType]
+    throw invalidValue(field, `an event type, such as expired, or one of ${Object.keys(EVENT_GROUPS).join(', ')}`, word)
+  }
+  return new Set(list.split(',').flatMap((word) => typesOf(word.trim())))
+}
 
 const CONTROL_EVENTS: ReadonlySet<EventType> = new Set([
   ...(['quotaPaused', 'quotaResumed', 'keyBlocked', 'keyUnblocked'] as const),

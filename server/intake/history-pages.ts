@@ -5,6 +5,7 @@
 import {
   type ChainedEvent,
   decodeCursor,
+  type EventType,
   encodeCursor,
   type HistoryQuery,
   historySeq,
@@ -43,6 +44,8 @@ export const isSupported = (
 ): boolean => (event.cause === 'access' ? access : (pools || !isOfPool(event)) && revisionOfEvent(event) <= revision)
 
 export interface PageQuery extends HistoryQuery, EventSupport {
+  readonly types?: ReadonlySet<EventType> | undefined
+  readonly principal?: string | undefined
   /** Inclusive start, by the leaders' wall clocks. */
   readonly sinceMs?: number | undefined
   /** Exclusive end, by the leaders' wall clocks. */
@@ -53,19 +56,28 @@ export interface PageQuery extends HistoryQuery, EventSupport {
   readonly skipGaps?: boolean
 }
 
-/** Number of events scanned for one filtered newest-first page. */
-const BACKWARD_SCAN_EVENTS = 4_096
+export interface HistoryPage {
+  readonly events: readonly ChainedEvent[]
+  /** The cursor of the following page. A short or even empty page may have one. */
+  readonly next: string | null
+  /** The cursor of the newest event before the read began. A reader that has reached the end polls from there. */
+  readonly head: string
+  readonly gaps: readonly SeqRange[]
+  /** How many events of the time range, matching or not, the following pages have yet to search. */
+  readonly remaining: number
+  /** On the page at the old end of the range: the Unix time before which events of the range were trimmed, if any. */
+  readonly trimmedBeforeMs: number | null
+}
 
-/**
- * Reads one page of history. `next` is the cursor of the following page; a short or even empty page may have one.
- * `head` is the cursor of the newest event before the read began: a reader that has reached the end polls from there.
- * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED or NO_QUORUM.
- */
-export async function readHistoryPage(
-  intake: Intake,
-  auth: AuthContext,
-  query: PageQuery,
-): Promise<{ events: readonly ChainedEvent[]; next: string | null; head: string; gaps: readonly SeqRange[] }> {
+type Found = EventPage & Pick<HistoryPage, 'remaining'>
+
+/** A filtered page is searched in spans of this many events. */
+const SPAN_EVENTS = 4_096
+/** The spans that one page may search for a type or a principal. */
+const SEARCHED_SPANS_MAX = 4
+
+/** Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED or NO_QUORUM. */
+export async function readHistoryPage(intake: Intake, auth: AuthContext, query: PageQuery): Promise<HistoryPage> {
   const { replica } = intake
   const { clusterId } = replica.status
   if (query.name === null) auth.authorizeAny(['history:read'], query.prefix ?? '')
@@ -83,28 +95,54 @@ export async function readHistoryPage(
     throw new ProtocolError('OVERLOADED', 'too many pages of history are being read; nothing was executed')
   intake.historyReads++
   try {
-    const page = query.newestFirst
-      ? await readBackward(replica, query, cursorSeq)
-      : await readForward(replica, query, cursorSeq)
-    const events = page.events.filter((event) => auth.mayReadEvent(event))
+    // The filters must not match a hidden event, or the cursor of a full page would reveal it.
+    const matches = (event: ChainedEvent): boolean => matchesFilters(query, event) && auth.mayReadEvent(event)
+    const page = await (query.newestFirst ? readBackward : readForward)(replica, query, cursorSeq, matches)
     const next = page.next === null ? null : encodeCursor(clusterId, page.next)
-    return { events, next, head: encodeCursor(clusterId, last), gaps }
+    const isOldest = query.newestFirst ? next === null : cursorSeq === null
+    const trimmedBeforeMs = isOldest ? await findTrimmedBeforeMs(intake, query) : null
+    return { ...page, next, head: encodeCursor(clusterId, last), gaps, trimmedBeforeMs }
   } finally {
     intake.historyReads--
   }
 }
 
-async function readForward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
+const matchesFilters = (query: PageQuery, event: ChainedEvent): boolean =>
+  isSupported(query, event) &&
+  (query.types?.has(event.type) ?? true) &&
+  (query.principal === undefined || event.principal === query.principal)
+
+/** Whether the query has a filter that storage does not apply. */
+const needsSearch = ({ types, principal }: PageQuery): boolean => (types ?? principal) !== undefined
+
+type Matcher = (event: ChainedEvent) => boolean
+
+async function readForward(
+  replica: Replica,
+  query: PageQuery,
+  cursorSeq: number | null,
+  matches: Matcher,
+): Promise<Found> {
   const end = await findEndSeq(replica, query)
   const after = cursorSeq ?? (await findFirstSeq(replica, query)) - 1
-  if (after + 1 >= end) return { events: [], next: null }
+  if (after + 1 >= end) return { events: [], next: null, remaining: 0 }
   const gap = gapAt(replica, after + 1)
   if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.last)
-  const { events, next } = await replica.readEvents(eventQuery(query, gap?.last ?? after))
-  return {
-    events: events.filter((event) => event.seq < end && isSupported(query, event)),
-    next: next !== null && next + 1 < end ? next : null,
+  const start = gap?.last ?? after
+  const searching = needsSearch(query)
+  const events: ChainedEvent[] = []
+  let next: number | null = start
+  for (let more = true; more && next !== null && events.length < query.limit; ) {
+    const limit = searching ? SPAN_EVENTS : query.limit
+    const page: EventPage = await replica.readEvents(eventQuery(query, next, limit))
+    events.push(...page.events.filter((event) => event.seq < end && matches(event)))
+    next = page.next !== null && page.next + 1 < end ? page.next : null
+    more = searching && next !== null && next - start < SEARCHED_SPANS_MAX * SPAN_EVENTS && !gapAt(replica, next + 1)
   }
+  if (events.length > query.limit) next = events[query.limit - 1]!.seq
+  if (next === null) return { events, next, remaining: 0 }
+  const remaining = Math.min(end - 1, replica.history.last) - next
+  return { events: events.slice(0, query.limit), next: historySeq(next), remaining }
 }
 
 const gapAt = ({ history }: Replica, seq: number): SeqRange | undefined =>
@@ -145,27 +183,60 @@ async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> 
   return notBefore
 }
 
-/** Storage only reads forward, so this reads a whole span that ends before the cursor and reverses it. */
-async function readBackward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
+/** Storage only reads forward, so this reads whole spans that end before the cursor and reverses them. */
+async function readBackward(
+  replica: Replica,
+  query: PageQuery,
+  cursorSeq: number | null,
+  matches: Matcher,
+): Promise<Found> {
   const { limit } = query
   const first = await findFirstSeq(replica, query)
   const before = Math.min(cursorSeq ?? replica.history.last + 1, await findEndSeq(replica, query))
   const gap = before > first ? gapAt(replica, before - 1) : undefined
   if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.first)
-  const end = gap?.first ?? before
-  const span = query.name === null && query.prefix === null ? limit : BACKWARD_SCAN_EVENTS
-  const start = Math.max(first, end - span, (replica.history.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
+  let end = gap?.first ?? before
+  const floor = Math.max(first, (replica.history.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
+  const span = query.name !== null || query.prefix !== null || needsSearch(query) ? SPAN_EVENTS : limit
+  const stop = Math.max(floor, end - span * (needsSearch(query) ? SEARCHED_SPANS_MAX : 1))
   const events: ChainedEvent[] = []
-  for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
-    const page: EventPage = await replica.readEvents(eventQuery({ ...query, limit: LIMITS.pageMax }, after))
-    events.push(...page.events.filter((event) => event.seq < end && isSupported(query, event)))
-    after = page.next
+  while (end > stop && events.length < limit) {
+    const start = Math.max(stop, end - span)
+    events.push(...(await readSpan(replica, query, start, end)).filter(matches).reverse())
+    end = start
   }
-  const page = events.reverse().slice(0, limit)
-  if (events.length > limit) return { events: page, next: page.at(-1)!.seq }
-  return { events: page, next: start <= first ? null : historySeq(start) }
+  if (events.length > limit) end = events[limit - 1]!.seq
+  if (end <= first) return { events, next: null, remaining: 0 }
+  return { events: events.slice(0, limit), next: historySeq(end), remaining: end - first }
 }
 
-function eventQuery({ limit, name, prefix }: HistoryQuery, after: number): EventQuery {
+/** The events from `start` up to, but excluding, `end` that pass the filters which storage applies. */
+async function readSpan(replica: Replica, query: PageQuery, start: number, end: number): Promise<ChainedEvent[]> {
+  const events: ChainedEvent[] = []
+  for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
+    const page: EventPage = await replica.readEvents(
+      eventQuery(query, after, Math.min(LIMITS.pageMax, end - 1 - after)),
+    )
+    events.push(...page.events.filter((event) => event.seq < end))
+    after = page.next
+  }
+  return events
+}
+
+function eventQuery({ name, prefix }: HistoryQuery, after: number, limit: number): EventQuery {
   return { after: historySeq(after), limit, ...(name !== null && { name }), ...(prefix !== null && { prefix }) }
+}
+
+/**
+ * The time of the oldest event that this member has, if older ones were trimmed and the query's range reaches back to
+ * them. Otherwise null. If none is left, it is the current time.
+ */
+async function findTrimmedBeforeMs(intake: Intake, { sinceMs }: PageQuery): Promise<number | null> {
+  const { first, gaps } = intake.replica.history
+  if (Math.min(first, gaps[0]?.first ?? first) <= 1) return null
+  // Damage there must not fail a read of a later range.
+  const page = await intake.replica.readEvents({ after: historySeq(first - 1), limit: 1 }).catch(() => null)
+  if (page === null) return null
+  const oldestMs = page.events[0]?.wallMs ?? intake.clock.wallMs()
+  return sinceMs === undefined || sinceMs < oldestMs ? oldestMs : null
 }

@@ -22,6 +22,7 @@ export const MACHINE_LIMITS = {
   holdEveryMs: LIMITS.holdEveryMs,
   tokenMax: LIMITS.tokenMax,
   membersMax: LIMITS.membersMax,
+  clusterEventsMax: 1_000,
   quotasMax: LIMITS.quotasMax,
   quotaDepthMax: LIMITS.quotaDepthMax,
   quotaRetiredMax: LIMITS.quotaRetiredMax,

@@ -34,6 +34,8 @@ import {
 import type { AccessView } from './access.js'
 import type { Fingerprint } from './allowances/recent-requests.js'
 import type { DateFloor, UsagePage, UsagePageQuery } from './allowances/usage.js'
+import { type ElectionView, recordLeader } from './cluster/changes.js'
+import type { ClusterEvent } from './cluster/cluster-events.js'
 import type { MemberView } from './cluster/members.js'
 import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
@@ -121,6 +123,7 @@ export class Machine {
       state.backlog.revokes,
       state.issuerKeySets.table,
       state.anchors.table,
+      state.clusterEvents.table,
     ]
     const { usage, recentTakes, recentAdjustments, recentGrants } = state
     // Usage has a budget of its own. Recent requests are bounded in number, and mostly outside the heap.
@@ -153,6 +156,7 @@ export class Machine {
    */
   apply(entry: Entry): ApplyResult {
     const state = this.#state
+    const previousTerm = state.meta.row.term
     state.time.advance(entry)
     state.member = entry.member
     state.wallMs = entry.wallMs
@@ -160,6 +164,7 @@ export class Machine {
     state.revoked = []
     state.drawn = []
     state.events.begin(entry)
+    recordLeader(state, entry, previousTerm)
     state.backlog.stepsLeft = state.limits.backlogPerEntryMax
     sweep(state, entry.wallMs)
     drainBacklog(state)
@@ -201,6 +206,17 @@ export class Machine {
   get backup(): BackupView | null {
     const { backupSinceMs, backupTakenMs } = this.#state.meta.row
     return backupSinceMs === 0 ? null : { sinceMs: backupSinceMs, takenAtMs: backupTakenMs || null }
+  }
+
+  /** Null until an election has been recorded. */
+  get election(): ElectionView | null {
+    const { term, electedMs } = this.#state.meta.row
+    return electedMs === 0 ? null : { term, atMs: electedMs }
+  }
+
+  /** The newest elections and membership changes, oldest first. */
+  get clusterEvents(): readonly ClusterEvent[] {
+    return this.#rawState.clusterEvents.all()
   }
 
   /** The last applied entry and the last fencing token issued. Used to resume from a recovered state. */

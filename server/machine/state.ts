@@ -4,6 +4,7 @@ import { Access } from './access.js'
 import { Anchors } from './allowances/anchors.js'
 import { RecentRequests } from './allowances/recent-requests.js'
 import { Usage } from './allowances/usage.js'
+import { ClusterEvents } from './cluster/cluster-events.js'
 import { ConfigurationTable } from './cluster/configuration.js'
 import { Members } from './cluster/members.js'
 import { MetaTable } from './cluster/meta.js'
@@ -34,6 +35,7 @@ export class State {
   readonly scopes: Scopes
   readonly records: RequestRecords
   readonly members: Members
+  readonly clusterEvents: ClusterEvents
   readonly quotas: Quotas
   readonly keyPlans = new KeyPlans()
   readonly anchors = new Anchors()
@@ -63,6 +65,7 @@ export class State {
     this.scopes = new Scopes(limits, this.meta)
     this.records = new RequestRecords(limits, this.meta, this.scopes)
     this.members = new Members(limits, this.meta)
+    this.clusterEvents = new ClusterEvents(limits.clusterEventsMax)
     this.quotas = new Quotas(limits, this.meta, this.members)
     this.usage = new Usage(limits, this.meta, () => this.nextToken())
     this.recentTakes = new RecentRequests('takes', limits.retentionMs, limits, this.meta)

@@ -10,6 +10,7 @@ import {
   fencingToken,
   type HistoryEvent,
   historySeq,
+  parseEventTypes,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -111,4 +112,11 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
       /^cursor must be a value returned by this API/,
     )
   }
+})
+
+t.test('a type filter lists types and groups', async (t) => {
+  const types = ['expired', 'keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted']
+  t.strictSame([...parseEventTypes('expired, access,roleSet', 'type')], types)
+  for (const list of ['', 'expired,', 'constructor', 'Expired', 'cluster'])
+    t.throws(() => parseEventTypes(list, 'type'), { code: 'INVALID_ARGUMENT' }, list)
 })

@@ -32,6 +32,8 @@ export class EmptyState implements AppliedState {
   idempotencyState: AppliedState['idempotencyState'] = () => 'nothing'
   readonly format: number = 1
   backup: AppliedState['backup'] = null
+  clusterEvents: AppliedState['clusterEvents'] = []
+  election: AppliedState['election'] = null
   lease: AppliedState['lease'] = () => null
   leaseByToken: AppliedState['leaseByToken'] = () => null
   list: AppliedState['list'] = () => ({ leases: [], next: null })

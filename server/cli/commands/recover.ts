@@ -9,7 +9,7 @@ import { bootstrapAddress, bootstrapFlag, memberFlags, validateBootstrapAddress 
 import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
 
 /** State machine tables whose rows do not depend on any other table. */
-const STANDALONE_TABLES = ['meta', 'leases', 'revokes', 'configuration', 'accesskeys', 'roles']
+const STANDALONE_TABLES = ['meta', 'leases', 'revokes', 'configuration', 'accesskeys', 'roles', 'clusterevents']
 
 export const recover = command({
   name: 'recover',

@@ -196,8 +196,14 @@ function clusterBody(context: Context) {
   const { version, displayName } = context
   const members = membersBody(context)
   const engine = etcd === undefined ? ({ engine: 'raft' } as const) : ({ engine: 'etcd', etcd } as const)
-  const data = { format, backup: lastBackup(context), ...engine }
+  const data = { format, election: currentElection(context), backup: lastBackup(context), ...engine }
   return { clusterId, displayName, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
+}
+
+function currentElection({ replica: { state, status }, clock }: Context): { atMs: number; ageMs: number } | null {
+  const { election } = state
+  if (status.leader === null || election?.term !== status.term) return null
+  return { atMs: election.atMs, ageMs: Math.max(0, Math.floor(clock.wallMs() - election.atMs)) }
 }
 
 function membersBody(context: Context): Body<'Member'>[] {

@@ -1,13 +1,32 @@
-/** Routes for the history, of one lease or of everything. Pages are read from the replica and never cached. */
+/** Routes for the history, of one lease or of everything, and for cluster events. Pages are read from the replica and never cached. */
 
-import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
+import {
+  type ChainedEvent,
+  checkName,
+  checkPrefix,
+  encodeCursor,
+  LIMITS,
+  OP,
+  ProtocolError,
+  parseEventTypes,
+} from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type PageQuery, readHistoryPage } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
 import { type RouteReply, sendOk } from '../request/content-negotiation.js'
 import type { Body } from '../schemas/bodies.js'
-import { AllEventsQuery, Events, EventsQuery, NameParams, responses } from '../schemas/common.js'
+import {
+  AllEventsQuery,
+  ClusterEvents,
+  ClusterEventsQuery,
+  Events,
+  EventsQuery,
+  NameParams,
+  responses,
+} from '../schemas/common.js'
+
+type ClusterEvent = Context['replica']['state']['clusterEvents'][number]
 
 const READ_ERRORS = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
 
@@ -35,7 +54,7 @@ export function historyRoutes(app: App, context: Context): void {
       config: { op: OP.history, needs: 'by name' },
       schema: {
         operationId: 'listHistory',
-        summary: 'List history events, optionally by name prefix',
+        summary: 'List history events, optionally by name prefix, type, principal and time',
         querystring: AllEventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),
       },
@@ -46,15 +65,40 @@ export function historyRoutes(app: App, context: Context): void {
       return sendPage(context, request, reply, { name: null, prefix: checked, ...toPageQuery(request.query) })
     },
   )
+  app.get(
+    '/v1/cluster/history',
+    {
+      config: { op: 'cluster', needs: 'cluster:read' },
+      schema: {
+        operationId: 'listClusterHistory',
+        summary: 'List the last 1,000 elections and membership changes',
+        description:
+          "They are recorded from format 5 on, outside the hash chain. A new cluster's first election is not recorded, and a single server records one at every restart.",
+        querystring: ClusterEventsQuery,
+        response: responses({ 200: ClusterEvents }),
+      },
+    },
+    (request, reply) => {
+      const { sinceMs = 0, untilMs = Number.POSITIVE_INFINITY } = parseRange(request.query)
+      const events = context.replica.state.clusterEvents.filter(({ atMs }) => sinceMs <= atMs && atMs < untilMs)
+      return sendOk(request, reply, { events: events.map(clusterEventBody) })
+    },
+  )
 }
 
-const toPageQuery = ({ after, limit, since, until, order, gaps }: Body<'EventsQuery'>) => ({
+const parseRange = ({ since, until }: Body<'ClusterEventsQuery'>) => ({
+  sinceMs: since === undefined ? undefined : parseInstantMs(since, 'since'),
+  untilMs: until === undefined ? undefined : parseInstantMs(until, 'until'),
+})
+
+const toPageQuery = ({ after, limit, type, principal, order, gaps, ...range }: Body<'EventsQuery'>) => ({
   cursor: after ?? null,
   pools: true,
   access: true,
+  types: type === undefined ? undefined : parseEventTypes(type, 'type'),
+  principal,
   limit: limit ?? LIMITS.pageDefault,
-  sinceMs: since === undefined ? undefined : parseInstantMs(since, 'since'),
-  untilMs: until === undefined ? undefined : parseInstantMs(until, 'until'),
+  ...parseRange(range),
   newestFirst: order === 'newest',
   skipGaps: gaps === 'skip',
 })
@@ -80,13 +124,21 @@ async function sendPage(
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
   const read = () => readHistoryPage(context.intake, request.span.auth, query)
-  const { events, next, head, gaps } = await readState(context, request, read, { barrier: false })
+  const page = await readState(context, request, read, { barrier: false })
+  const { events, next, head, gaps, remaining, trimmedBeforeMs } = page
   return sendOk(request, reply, {
     events: events.map((event) => eventBody(event, clusterId)),
     next,
     head,
+    ...(next !== null && { remaining }),
+    ...(trimmedBeforeMs !== null && { trimmedBefore: new Date(trimmedBeforeMs).toISOString() }),
     ...(gaps.length > 0 && { gaps }),
   })
+}
+
+function clusterEventBody({ id, type, member, detail, term, atMs, afterSeq }: ClusterEvent): Body<'ClusterEvent'> {
+  const [previousLeader, directoryId] = type === 'leaderElected' ? [detail || null, null] : [null, detail]
+  return { id, type, member, previousLeader, directoryId, term, at: new Date(atMs).toISOString(), afterSeq }
 }
 
 /** The JSON form of an event. */

@@ -4,8 +4,11 @@
  */
 import {
   BUCKET,
+  CLUSTER_EVENT_TYPES,
+  type ClusterEventType,
   ERRORS,
   type ErrorCode,
+  EVENT_GROUPS,
   EVENT_TYPES,
   type EventCause,
   GRANTED,
@@ -64,11 +67,24 @@ export const ListQuery = Exact({
   after: Type.Optional(Type.String({ description: 'Continue after this name' })),
   limit: Limit,
 })
+const TimeRange = {
+  since: Type.Optional(Type.String({ description: 'Only events at or after this time, such as 2026-11-22T18:18:05Z' })),
+  until: Type.Optional(Type.String({ description: 'Only events before this time' })),
+}
+export const ClusterEventsQuery = Exact(TimeRange)
 export const EventsQuery = Exact({
   after: After,
   limit: Limit,
-  since: Type.Optional(Type.String({ description: 'Only events at or after this time, such as 2026-11-22T18:18:05Z' })),
-  until: Type.Optional(Type.String({ description: 'Only events before this time' })),
+  type: Type.Optional(
+    Type.String({
+      maxLength: 1_024,
+      description: `Only these event types or groups (${Object.keys(EVENT_GROUPS).join(', ')}), separated by commas. Elections and membership changes are at /v1/cluster/history`,
+    }),
+  ),
+  principal: Type.Optional(
+    Type.String({ minLength: 1, maxLength: 1_024, description: 'Only events of this principal' }),
+  ),
+  ...TimeRange,
   order: Type.Optional(
     Type.Union([Type.Literal('oldest'), Type.Literal('newest')], {
       default: 'oldest',
@@ -187,6 +203,10 @@ export const Events = Type.Object({
   events: Type.Array(HistoryEvent),
   next: Next,
   head: Type.Optional(Type.String({ description: 'After the last page, pass as `after` to poll for newer events' })),
+  remaining: Type.Optional(Count('Events of the time range, matching or not, that the next pages have yet to search')),
+  trimmedBefore: Type.Optional(
+    Type.String({ description: 'On the page at the old end of the range: events before this time were trimmed' }),
+  ),
   gaps: Type.Optional(
     Type.Array(Type.Object({ first: Count('First missing `seq`'), last: Count('Last missing `seq`') }), {
       description: 'Events of any name that were not trimmed, but that this member lacks. Absent if there are none',
@@ -240,6 +260,25 @@ const LastBackup = Type.Object(
   },
   { description: 'The last backup; null before format 4' },
 )
+export const ClusterEvent = Type.Object({
+  id: Count('Increases by 1 with each cluster event'),
+  type: OpenEnum<ClusterEventType>(`${CLUSTER_EVENT_TYPES.join(', ')}, or a type that a later version adds`),
+  member: Type.String({ description: 'The member that was elected, added, promoted or removed' }),
+  previousLeader: Nullable(
+    Type.String({ description: 'For an election, the previous leader if known; otherwise null' }),
+  ),
+  directoryId: Nullable(
+    Type.String({ description: "For a membership change, the member's data directory; otherwise null" }),
+  ),
+  term: Count('The term in which it happened'),
+  at: Type.String({ description: "When it happened, by the leader's clock" }),
+  afterSeq: Count('The `seq` of the last history event before it, or 0 if there was none'),
+})
+export const ClusterEvents = Type.Object({ events: Type.Array(ClusterEvent, { description: 'Oldest first' }) })
+const Election = Type.Object(
+  { atMs: Ms('When the leader was elected, in Unix time'), ageMs: Ms('Time since then') },
+  { description: "The current leader's election; null if it was not recorded, like that of a cluster's first leader" },
+)
 export const BackupRecordBody = Exact({
   clusterId: Type.String({ maxLength: 255, description: 'The cluster that the backup was taken from' }),
   takenAtMs: Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description: 'Unix time of the backup' }),
@@ -254,6 +293,7 @@ export const Cluster = Type.Object({
   displayName: DisplayName,
   leader: Nullable(Type.String({ description: 'Member ID of the leader; null if none is known' })),
   term: Count('Current term; it increases with each new leader'),
+  election: Type.Optional(Nullable(Election)),
   commitIndex: Count('Index of the last committed log entry'),
   clusterMs: Ms('Cluster time: milliseconds since the cluster was created, independent of wall clocks'),
   members: Type.Array(Member),

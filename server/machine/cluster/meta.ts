@@ -32,6 +32,10 @@ interface Meta extends Row {
   backupTakenMs: number
   /** Added to the time to claim an offer. Always 0 before OFFER_EXTENSION_FORMAT. */
   offerExtensionMs: number
+  /** The member that leads `term`. Empty while that is unknown, and always before CLUSTER_EVENTS_FORMAT. */
+  leader: string
+  /** Unix time of that leader's election, or 0 if it was not recorded. */
+  electedMs: number
 }
 
 const KEY = 'meta'
@@ -52,8 +56,9 @@ const codec: Codec<Meta> = {
     m.watermarkMs,
     m.holdStartMs,
     ...formatField(m.format),
-    ...(m.backupSinceMs > 0 || m.offerExtensionMs > 0 ? [m.backupSinceMs, m.backupTakenMs] : []),
-    ...(m.offerExtensionMs > 0 ? [m.offerExtensionMs] : []),
+    ...(m.backupSinceMs > 0 || m.offerExtensionMs > 0 || m.leader !== '' ? [m.backupSinceMs, m.backupTakenMs] : []),
+    ...(m.offerExtensionMs > 0 || m.leader !== '' ? [m.offerExtensionMs] : []),
+    ...(m.leader !== '' ? [m.leader, m.electedMs] : []),
   ],
   decode: (_key, fields) => ({
     saved: 0,
@@ -73,6 +78,8 @@ const codec: Codec<Meta> = {
     backupSinceMs: fields.more ? fields.int() : 0,
     backupTakenMs: fields.more ? fields.int() : 0,
     offerExtensionMs: fields.more ? fields.int() : 0,
+    leader: fields.more ? fields.text() : '',
+    electedMs: fields.more ? fields.int() : 0,
   }),
 }
 
@@ -96,6 +103,8 @@ export class MetaTable extends Table<Meta> {
     backupSinceMs: 0,
     backupTakenMs: 0,
     offerExtensionMs: 0,
+    leader: '',
+    electedMs: 0,
   }
 
   /** The newest format that this version supports. */

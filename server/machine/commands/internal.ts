@@ -18,6 +18,7 @@ import {
   memberOf,
   peersOf,
 } from '@leasehold/protocol'
+import { recordMembership } from '../cluster/changes.js'
 import type { Waiter } from '../leases/waiter.js'
 import { DONE, ok, rejected } from '../replies.js'
 import type { State } from '../state.js'
@@ -50,6 +51,7 @@ export function configure(state: State, { configuration }: Configure): Reply {
   } catch (error) {
     return rejected('INVALID_ARGUMENT', (error as Error).message)
   }
+  recordMembership(state, configuration)
   state.configuration.set(configuration)
   const named = new Set(peersOf(configuration).map(memberOf))
   for (const { id } of state.members.views()) {

@@ -229,6 +229,7 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   holdEveryMs: fc.constantFrom(1_500, 10_000),
   tokenMax: fc.constant(Number.MAX_SAFE_INTEGER),
   membersMax: fc.constantFrom(1, 2, 64),
+  clusterEventsMax: fc.constantFrom(2, 1_000),
   quotasMax: fc.constant(8),
   quotaDepthMax: fc.constant(3),
   quotaRetiredMax: fc.constant(2),

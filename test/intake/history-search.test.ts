@@ -1,0 +1,69 @@
+/** Searching a long history by type and principal, on real storage. */
+import { type HistoryEvent, historySeq, parseEventTypes } from '@leasehold/protocol'
+import { MemoryDisk } from '@leasehold/server/storage'
+import { AuthContext, type Intake, type PageQuery, readHistoryPage } from '#server/intake/index.js'
+import t from '#tap'
+import { FakeReplica } from '../http/support/fake-replica.js'
+import { bootstrapped, eventOf, openOn } from '../storage/support/fixtures.js'
+
+const EVENTS = 20_000
+const BATCH = 100
+const SPECIAL: Readonly<Record<number, Partial<HistoryEvent>>> = {
+  150: { type: 'poolSet', cause: 'pool', name: 'p1' },
+  160: { type: 'expired', principal: 'ops' },
+  19000: { type: 'expired', name: 'other' },
+  19500: { type: 'poolDeleted', cause: 'pool', name: 'p4' },
+}
+
+const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
+for (let first = 1; first <= EVENTS; first += BATCH) {
+  store.stageEvents(Array.from({ length: BATCH }, (_, at) => ({ ...eventOf(first + at), ...SPECIAL[first + at] })))
+  await flush()
+}
+
+const replica = Object.defineProperty(new FakeReplica(), 'history', { get: () => store.history })
+replica.readEvents = (query) => store.readEvents(query)
+const intake = { replica, historyReads: 0, limits: { historyReadsMax: 1 } } as unknown as Intake
+
+function read(type: string, query: Partial<PageQuery>) {
+  const filters = { name: null, prefix: null, pools: true, types: parseEventTypes(type, 'type') }
+  return readHistoryPage(intake, new AuthContext(replica, 'p'), { cursor: null, limit: 100, ...filters, ...query })
+}
+
+/** The sequence numbers on each page, and how many events are then left to search. */
+async function search(type: string, query: Partial<PageQuery> = {}): Promise<string[]> {
+  const pages: string[] = []
+  let cursor: string | null = null
+  do {
+    const { events, next, remaining } = await read(type, { ...query, cursor })
+    pages.push(`[${events.map(({ seq }) => seq)}] ${remaining}`)
+    cursor = next
+  } while (cursor !== null)
+  return pages
+}
+
+const timeOf = (seq: number): number => eventOf(seq).wallMs
+
+t.test('a page scans a bounded number of events, and reports how many are left', async (t) => {
+  t.strictSame(await search('expired'), ['[160] 3616', '[19000] 0'])
+  t.strictSame(await search('lease', { principal: 'ops', newestFirst: true }), ['[] 3616', '[160] 0'])
+})
+
+t.test('filters combine, and a full page continues after its last event', async (t) => {
+  const range = { sinceMs: timeOf(150), untilMs: timeOf(200), limit: 1 }
+  t.strictSame(await search('pool,expired', range), ['[150] 49', '[160] 0'])
+  t.strictSame(await search('pool,expired', { ...range, newestFirst: true }), ['[160] 10', '[150] 0'])
+  t.strictSame(await search('expired', { name: 'other', newestFirst: true }), ['[19000] 3616', '[] 0'])
+  t.strictSame(await search('pool', { prefix: 'p4', sinceMs: timeOf(19_000) }), ['[19500] 0'])
+})
+
+t.test('the page at the old end of a range reports trimmed events', async (t) => {
+  const trimmed = async (query: Partial<PageQuery>) => (await read('lease,pool', query)).trimmedBeforeMs
+  t.equal(await trimmed({}), null)
+  store.stageTrimHistory(historySeq(200))
+  await flush()
+  t.equal(await trimmed({}), timeOf(201))
+  t.equal(await trimmed({ sinceMs: timeOf(100), untilMs: timeOf(250), newestFirst: true }), timeOf(201))
+  t.equal(await trimmed({ sinceMs: timeOf(201) }), null)
+  t.equal(await trimmed({ newestFirst: true, limit: 1 }), null)
+})
