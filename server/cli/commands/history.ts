@@ -1,23 +1,32 @@
 /** `leasehold history`: lists the history page by page, or verifies its hash chain. */
 
-import { ChainVerifier, type EventBody } from '@leasehold/protocol'
+import {
+  ChainVerifier,
+  type ClusterEventType,
+  type EventBody,
+  mergeClusterEvents,
+  parseEventTypes,
+  splitTypeFilter,
+} from '@leasehold/protocol'
 import type { Body } from '../api/bodies.js'
 import { chainHash } from '../api/chain-hash.js'
 import type { HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
-import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
 import { parseTime } from '../framework/value-parsers.js'
-import { cellsWithPrincipal, eventCells } from '../io/events.js'
+import { cellsWithPrincipal, clusterEventCells, eventCells } from '../io/events.js'
 import { Columns, formatDuration, jsonLine } from '../io/output.js'
 import { leasePath } from './lease.js'
 
 const PAGE_SIZE = 1_000
 /** Limit of `--tail`, which buffers all of its events before printing the first. */
 const TAIL_MAX = 100_000
+const PROGRESS_MS = 2_000
+const TYPES = 'an event type, such as expired or leaderElected, or a group: lease, quota, pool, access or cluster'
 
 export const history = command({
   name: 'history',
-  summary: 'show or verify the history of changes to leases, quotas and pools',
+  summary: 'show or verify the history of changes to leases, quotas, pools and the cluster',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {
     tail: { type: 'integer', min: 1, max: TAIL_MAX, help: 'show the last N changes' },
@@ -27,12 +36,19 @@ export const history = command({
       help: 'show changes from this time on: 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" (local time) or 2026-11-22T18:18:05Z',
     },
     until: { type: 'string', format: 'moment', help: 'show changes before this time (same formats as --since)' },
+    type: {
+      type: 'string',
+      many: true,
+      value: 'TYPE',
+      help: `show only ${TYPES}`,
+    },
+    principal: { type: 'string', value: 'PRINCIPAL', help: 'show only changes by this principal' },
     reverse: { type: 'boolean', help: 'show the newest change first' },
     limit: {
       type: 'integer',
       min: 1,
       max: PAGE_SIZE,
-      help: 'maximum number of changes (default: 100, or all with --since or --until)',
+      help: 'maximum number of changes (default: 100, or all with --since, --until, --type or --principal)',
     },
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor, to continue from a previous page' },
     prefix: { type: 'string', format: 'prefix', help: 'without NAME: show only names with this prefix' },
@@ -40,59 +56,142 @@ export const history = command({
     verify: { type: 'boolean', help: 'verify the hash chain instead of listing changes' },
     ...clientFlags,
   },
-  validate: ({ tail, after, limit, all }) => {
+  validate: ({ tail, after, limit, all, type }) => {
     const others = { after: after !== undefined, limit: limit !== undefined, all }
     const given = Object.entries(others).filter(([, isSet]) => isSet)
-    return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
+    const conflicts = tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
+    return [...conflicts, ...type.flatMap(typeProblems)]
   },
   notes: [
     'Lists changes oldest first. Without NAME, covers all names. A time without a date means its latest occurrence.',
-    '--json prints one page as the server returns it, or one change per line with --all, --since, --until or --tail.',
+    'Elections and membership changes (the group cluster) are listed too, except with NAME, --prefix or --principal. They require cluster:read, and count toward --limit or appear in --json only with --type.',
+    '--json prints one page as the server returns it, or one change per line with --all, --tail, --type, --principal, --since or --until.',
     '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
-    const { json, tail, since, until, limit, reverse } = settings
+    const { json, tail, since, until, limit, reverse, principal } = settings
     if (settings.verify) return verify(http, json, io)
+    const type = settings.type.length > 0 ? settings.type.join(',') : undefined
+    const { readsHistory, historyType, clusterTypes } = splitTypeFilter(type)
+    const isNarrowed = name !== '' || Boolean(settings.prefix) || principal !== undefined
+    const asksForCluster = type !== undefined && clusterTypes.length > 0
+    if (asksForCluster && isNarrowed)
+      throw new UsageError([
+        `--type ${type} cannot be combined with NAME, --prefix or --principal: cluster events have none`,
+      ])
+    if (!readsHistory && settings.after !== undefined)
+      throw new UsageError([
+        `--type ${type} and --after cannot be combined: cluster events have no cursor; use --since`,
+      ])
     const path = name === '' ? '/v1/history' : leasePath(name, '/history')
+    const range = {
+      since: since === undefined ? undefined : new Date(parseTime(since)).toISOString(),
+      until: until === undefined ? undefined : new Date(parseTime(until)).toISOString(),
+    }
+    const newestFirst = reverse || tail !== undefined
     const query = {
       after: settings.after,
       prefix: name === '' ? settings.prefix : undefined,
-      since: since === undefined ? undefined : new Date(parseTime(since)).toISOString(),
-      until: until === undefined ? undefined : new Date(parseTime(until)).toISOString(),
-      order: reverse || tail !== undefined ? 'newest' : undefined,
+      type: historyType,
+      principal,
+      ...range,
+      order: newestFirst ? 'newest' : undefined,
     }
+    const readsCluster = type === undefined ? !json && !isNarrowed : asksForCluster
+    const onMissing = (why: string) => asksForCluster && io.err(`note: cluster events are left out: ${why}\n`)
+    const clusterEvents = readsCluster ? await fetchClusterEvents(http, range, clusterTypes, onMissing) : []
+    const merge = ({ events, next }: Body<'Events'>, after: string | undefined): Change[] =>
+      mergeClusterEvents({ events, next, after, newestFirst }, clusterEvents)
     const columns = new Columns(http.hasCredentials ? [...HEADER, 'BY'] : HEADER, io.color)
-    const cells = http.hasCredentials ? cellsWithPrincipal : eventCells
-    const lines = (events: readonly EventBody[]) =>
-      json ? events.map((event) => `${JSON.stringify(event)}\n`).join('') : columns.lines(events.map(cells))
+    const lines = (changes: readonly Change[]) =>
+      json
+        ? changes.map((change) => `${JSON.stringify(change)}\n`).join('')
+        : columns.lines(changes.map((change) => cellsOf(change, http.hasCredentials)))
     const pages = new HistoryPages(http, (gap) => io.err(`warning: ${describeGap(gap)}\n`))
+    const report = json ? () => {} : progressReporter(io)
+    async function* search(limit: number): AsyncGenerator<Change[]> {
+      let { after } = query
+      for await (const page of readsHistory ? pages.all(path, { ...query, limit }) : [{ events: [], next: null }]) {
+        report(page)
+        yield merge(page, after)
+        after = page.next ?? undefined
+      }
+    }
     if (tail !== undefined) {
-      const events = await takeNewest(tail, pages.all(path, { ...query, limit: Math.min(tail, PAGE_SIZE) }))
-      await io.out(lines(reverse ? events : events.reverse()))
+      const changes = await take(tail, search(Math.min(tail, PAGE_SIZE)))
+      await io.out(lines(reverse ? changes : changes.reverse()))
       return EXIT.ok
     }
-    if (settings.all || ((since ?? until) !== undefined && limit === undefined)) {
-      for await (const { events } of pages.all(path, { ...query, limit: PAGE_SIZE })) await io.out(lines(events))
+    const isSearch = (type ?? principal) !== undefined
+    if (settings.all || (limit === undefined && (isSearch || (since ?? until) !== undefined))) {
+      for await (const changes of search(PAGE_SIZE)) await io.out(lines(changes))
+      return EXIT.ok
+    }
+    if (isSearch) {
+      await io.out(lines(await take(limit!, search(limit!))))
       return EXIT.ok
     }
     const response = await pages.one(path, { ...query, limit: limit ?? 100 })
-    await io.out(json ? jsonLine(response) : lines(response.body.events))
+    report(response.body)
+    await io.out(json ? jsonLine(response) : lines(merge(response.body, query.after)))
     if (!json && response.body.next !== null)
       io.err(`more: --after ${response.body.next}, or --all; the newest: --tail N\n`)
     return EXIT.ok
   },
 })
 
+type Change = EventBody | Body<'ClusterEvent'>
+
+function cellsOf(change: Change, withPrincipal: boolean): string[] {
+  if ('afterSeq' in change) return [...clusterEventCells(change), ...(withPrincipal ? ['-'] : [])]
+  return withPrincipal ? cellsWithPrincipal(change) : eventCells(change)
+}
+
+/** Calls `onMissing` and returns none if the caller may not read them, or the member is too old to have them. */
+async function fetchClusterEvents(
+  http: HttpClient,
+  range: PageQuery,
+  types: readonly ClusterEventType[],
+  onMissing: (why: string) => void,
+): Promise<readonly Body<'ClusterEvent'>[]> {
+  const path = `/v1/cluster/history?${toSearchParams(range)}`
+  const { status, body } = await http.request<Body<'ClusterEvents'>>({ method: 'GET', path, expect: [403, 404] })
+  if (status === 200) return body.events.filter(({ type }) => types.includes(type))
+  onMissing(status === 403 ? 'they require cluster:read' : 'this member runs a version that does not record them')
+  return []
+}
+
 const describeGap = ({ first, last }: Gap): string => `changes ${first} to ${last} are missing on this member`
 
 const HEADER = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
 
-/** Collects the newest `count` events, newest first. */
-async function takeNewest(count: number, newestFirst: AsyncIterable<Body<'Events'>>): Promise<EventBody[]> {
-  const found: EventBody[] = []
-  for await (const { events } of newestFirst) {
-    found.push(...events.slice(0, count - found.length))
+function typeProblems(list: string): string[] {
+  const { historyType } = splitTypeFilter(list)
+  try {
+    if (historyType !== undefined) parseEventTypes(historyType, '--type')
+    return []
+  } catch {
+    return [`--type must be ${TYPES}, got ${JSON.stringify(list)}`]
+  }
+}
+
+/** Reports on standard error how much is left while a search finds nothing, and where it reaches trimmed events. */
+function progressReporter(io: Io): (page: Body<'Events'>) => void {
+  let shownMs = performance.now()
+  return ({ events, remaining, trimmedBefore }) => {
+    if (trimmedBefore !== undefined) io.err(`note: changes before ${trimmedBefore} were trimmed\n`)
+    if (events.length > 0 || remaining === undefined || performance.now() - shownMs < PROGRESS_MS) return
+    io.err(`searching: ${remaining} changes left\n`)
+    shownMs = performance.now()
+  }
+}
+
+/** Collects the first `count` changes. */
+async function take(count: number, pages: AsyncIterable<readonly Change[]>): Promise<Change[]> {
+  const found: Change[] = []
+  for await (const changes of pages) {
+    found.push(...changes.slice(0, count - found.length))
     if (found.length >= count) break
   }
   return found
@@ -152,6 +251,12 @@ type Gap = NonNullable<Body<'Events'>['gaps']>[number]
 /** Query parameters of a history request. */
 type PageQuery = Readonly<Record<string, string | number | undefined>>
 
+function toSearchParams(params: PageQuery): URLSearchParams {
+  const query = new URLSearchParams()
+  for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
+  return query
+}
+
 /** Fetches pages of the history, and continues across the gaps that the member reports. */
 class HistoryPages {
   readonly #http: HttpClient
@@ -165,8 +270,7 @@ class HistoryPages {
   }
 
   async one(path: string, params: PageQuery) {
-    const query = new URLSearchParams()
-    for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
+    const query = toSearchParams(params)
     // Older members reject the parameter, and report no gaps.
     if (this.#reported.size > 0) query.set('gaps', 'skip')
     const response = await this.#http.request<Body<'Events'>>({ method: 'GET', path: `${path}?${query}` })

@@ -1,5 +1,6 @@
 /** Formats history events as text. */
 import type { EventBody, EventType } from '@leasehold/protocol'
+import type { Body } from '../api/bodies.js'
 import { keyText, printable } from './output.js'
 
 /** Event types whose `token` is a version, shown as `v3`. */
@@ -32,6 +33,20 @@ export function eventCells(event: EventBody): string[] {
 /** Like `eventCells`, with the principal in its own cell, because holder names are not authenticated. */
 export function cellsWithPrincipal(event: EventBody): string[] {
   return [...eventCells(event).slice(0, -1), event.reason ?? event.cause, event.principal]
+}
+
+/** The same cells for an election or a membership change. */
+export function clusterEventCells({
+  at,
+  type,
+  member,
+  previousLeader,
+  directoryId,
+  term,
+}: Body<'ClusterEvent'>): string[] {
+  const why = [directoryId === null ? `term ${term}` : `directory ${directoryId}`]
+  if (previousLeader !== null) why.push(previousLeader === member ? 'elected again' : `replaces ${previousLeader}`)
+  return [at, type, member, '-', '-', why.join(', ')]
 }
 
 export function eventLine(event: EventBody): string {
