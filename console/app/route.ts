@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { type Params, query } from '../api/request.js'
 import { rememberFilters } from './filters.js'
 
-export type Section = 'overview' | 'leases' | 'quotas' | 'pools'
+export type Section = 'overview' | 'leases' | 'quotas' | 'pools' | 'history'
 
 export interface Route {
   readonly section: string

@@ -9,6 +9,7 @@ import { Empty, Page } from '../ui/layout.js'
 import { Notice } from '../ui/notice.js'
 import { Text } from '../ui/text.js'
 import { getTimeZone } from '../ui/time-zone.js'
+import { History } from '../views/history/history.js'
 import { Leases } from '../views/leases/leases.js'
 import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
@@ -25,6 +26,7 @@ const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) 
   { id: 'leases', title: 'Leases', View: Leases },
   { id: 'quotas', title: 'Quotas', View: Quotas },
   { id: 'pools', title: 'Pools', View: Pools },
+  { id: 'history', title: 'History', View: History },
 ]
 
 interface Props {

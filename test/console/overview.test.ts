@@ -1,6 +1,6 @@
 /** The overview's sentences about the cluster's health, and its labels for events. */
+import { describeEvent } from '@leasehold/console/views/history/describe-event.js'
 import { type Activity, type Cluster, LAG_MAX, type Member } from '@leasehold/console/views/overview/cluster.js'
-import { describeEvent } from '@leasehold/console/views/overview/events.js'
 import { findingsOf } from '@leasehold/console/views/overview/health.js'
 import t from '#tap'
 

@@ -1,5 +1,5 @@
 /** The loaded events of a lease as a table, newest first. */
-import type { EventCause, EventType } from '@leasehold/protocol'
+import type { EventType } from '@leasehold/protocol'
 import type { JSX } from 'preact'
 import { setParams, type ViewProps } from '../../app/route.js'
 import { formatNumber } from '../../ui/format.js'
@@ -8,6 +8,7 @@ import { Badge } from '../../ui/notice.js'
 import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { Time } from '../../ui/time.js'
+import { describeCause } from '../history/describe-event.js'
 import type { Feed } from './history-feed.js'
 
 const PAGE_SIZE = 20
@@ -17,17 +18,6 @@ const CLASSES: Partial<Record<EventType, string>> = {
   transferred: 'span-transferred',
   expired: 'warn',
   revoked: 'bad',
-}
-const CAUSES: Partial<Record<EventCause, string>> = {
-  acquire: 'Acquired without waiting',
-  claim: 'Claimed its offer',
-  release: 'By its holder',
-  transfer: 'Transfer to a chosen waiter',
-  revoke: 'By an operator',
-  queue: 'Next in the queue',
-  ttl: 'Not renewed in time',
-  unclaimed: 'Offer not claimed in time',
-  'gave-up': 'Request canceled',
 }
 
 /** A page is identified by its newest event, so that it stays in place while new events arrive. */
@@ -54,7 +44,7 @@ export function Events({ feed: { events, altered }, params }: { feed: Feed } & V
           },
           { title: 'Holder', cell: ({ holder }) => <Text>{holder}</Text> },
           { title: 'Token', kind: 'number', cell: ({ token }) => token },
-          { title: 'Cause', cell: ({ cause }) => CAUSES[cause] ?? cause },
+          { title: 'Cause', cell: ({ cause }) => describeCause(cause) },
           { title: 'Principal', cell: ({ principal }) => <Text>{principal}</Text> },
           { title: 'Sequence', kind: 'number', cell: ({ seq }) => seq },
         ]}

@@ -2,11 +2,13 @@
 import type { JSX } from 'preact'
 import { usePoll } from '../../api/use-poll.js'
 import { useMay } from '../../app/identity.js'
+import { href } from '../../app/route.js'
 import { Chart } from '../../ui/chart.js'
 import { formatCount, formatDuration, formatNumber, formatTime, visible } from '../../ui/format.js'
 import { Card, Page, Stat, Stats } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
+import { startingAt } from '../history/filters.js'
 import { ThrottledQuotas } from '../quotas/throttled.js'
 import type { Activity, Cluster } from './cluster.js'
 import { type Finding, findingsOf } from './health.js'
@@ -68,13 +70,13 @@ function Findings({ findings }: { findings: readonly Finding[] }): JSX.Element {
 }
 
 function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
-  const { leader, term, members, etcd, version, format, leases, waiters, backup } = cluster
+  const { leader, members, etcd, version, format, leases, waiters, backup } = cluster
   const space = etcd?.usedBytes ? `${Math.floor((100 * etcd.usedBytes) / etcd.quotaBytes)}% of its quota` : undefined
   const size = members.length === 1 ? 'single server' : `${members.length} members`
   const takenAtMs = backup?.takenAtMs ?? null
   return (
     <Stats>
-      <Stat label="Leader" note={`term ${formatNumber(term)}`}>
+      <Stat label="Leader" note={<Tenure cluster={cluster} />}>
         <span class="member-name">{leader ?? 'None'}</span>
       </Stat>
       <Stat label="Engine" note={space ?? size}>
@@ -99,6 +101,19 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
         </Stat>
       )}
     </Stats>
+  )
+}
+
+/** Leads to the last failover, however many events have followed it. */
+function Tenure({ cluster: { term, election } }: { cluster: Cluster }): JSX.Element {
+  const mayReadHistory = useMay()('history:read')
+  if (!election) return <>term {formatNumber(term)}</>
+  const text = <span title={formatTime(election.atMs)}>elected {formatAge(election.ageMs)} ago</span>
+  return (
+    <>
+      term {formatNumber(term)},{' '}
+      {mayReadHistory ? <a href={href('history', startingAt(election.atMs))}>{text}</a> : text}
+    </>
   )
 }
 

@@ -6,13 +6,9 @@ import { query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { IdentityContext, useMay } from '../../app/identity.js'
 import { href } from '../../app/route.js'
-import { formatTime } from '../../ui/format.js'
 import { Card, Empty } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
-import { Badge } from '../../ui/notice.js'
-import { Table } from '../../ui/table.js'
-import { Text } from '../../ui/text.js'
-import { describeEvent } from './events.js'
+import { EventTable } from '../history/event-table.js'
 
 const SHOWN = 8
 /** The server removes the events that a role may not read after it has filled the page. */
@@ -27,7 +23,7 @@ export function RecentEvents(): JSX.Element | null {
   const poll = usePoll<Body<'Events'>>(readsAll || readsSome ? resource : null, { intervalMs: INTERVAL_MS })
   if (!readsAll && !readsSome) return null
   return (
-    <Card title="Recent events">
+    <Card title="Recent events" actions={<a href={href('history')}>All events</a>}>
       <Loaded poll={poll}>
         {({ events }) =>
           events.length === 0 ? (
@@ -35,35 +31,10 @@ export function RecentEvents(): JSX.Element | null {
               Grants, expiries and configuration changes appear here. To see one, hold a lease:
             </Empty>
           ) : (
-            <EventTable events={events.slice(0, SHOWN)} />
+            <EventTable label="Recent events" brief events={events.slice(0, SHOWN)} />
           )
         }
       </Loaded>
     </Card>
-  )
-}
-
-function EventTable({ events }: { events: readonly Body<'HistoryEvent'>[] }): JSX.Element {
-  const label = (event: Body<'HistoryEvent'>): JSX.Element => {
-    const { label, disruptive } = describeEvent(event)
-    return <Badge tone={disruptive ? 'warn' : undefined}>{label}</Badge>
-  }
-  const object = ({ type, name }: Body<'HistoryEvent'>): JSX.Element => {
-    const { section } = describeEvent({ type })
-    const text = <Text>{name}</Text>
-    return section === null ? text : <a href={href(section, { name })}>{text}</a>
-  }
-  return (
-    <Table
-      label="Recent events"
-      rows={events}
-      rowKey={({ seq }) => seq}
-      columns={[
-        { title: 'Event', cell: label },
-        { title: 'Name', cell: object },
-        { title: 'Subject', cell: ({ holder }) => holder !== '' && <Text>{holder}</Text> },
-        { title: 'Time', kind: 'number', cell: ({ at }) => <time dateTime={at}>{formatTime(at)}</time> },
-      ]}
-    />
   )
 }

@@ -1,0 +1,64 @@
+/** History events and cluster events as a table, with links to their objects. */
+import type { JSX } from 'preact'
+import { href } from '../../app/route.js'
+import { Badge } from '../../ui/notice.js'
+import { Table } from '../../ui/table.js'
+import { Text } from '../../ui/text.js'
+import { Time } from '../../ui/time.js'
+import { type AnyEvent, describeEvent, detailsOf } from './describe-event.js'
+import { startingAt } from './filters.js'
+
+interface Props {
+  readonly label: string
+  readonly events: readonly AnyEvent[]
+  /** Omits the principal and the milliseconds. */
+  readonly brief?: boolean
+}
+
+export function EventTable({ label, events, brief = false }: Props): JSX.Element {
+  const time = ({ at }: AnyEvent): JSX.Element => (
+    <a href={href('history', startingAt(at))}>
+      <Time at={at} precise={!brief} />
+    </a>
+  )
+  return (
+    <div class="event-table">
+      <Table
+        label={label}
+        rows={events}
+        rowKey={(event) => ('seq' in event ? event.seq : `cluster ${event.id}`)}
+        columns={[
+          { title: 'Time', cell: time },
+          { title: 'Event', cell: badge },
+          { title: 'Name', cell: object },
+          { title: 'Details', cell: details },
+          !brief && { title: 'Principal', cell: (event) => 'seq' in event && <Text>{event.principal}</Text> },
+        ]}
+      />
+    </div>
+  )
+}
+
+function badge(event: AnyEvent): JSX.Element {
+  const { label, disruptive } = describeEvent(event)
+  return <Badge tone={disruptive ? 'warn' : undefined}>{label}</Badge>
+}
+
+function object(event: AnyEvent): JSX.Element {
+  const { section } = describeEvent(event)
+  const name = 'seq' in event ? event.name : event.member
+  const text = <Text>{name}</Text>
+  return section === null ? text : <a href={href(section, { name })}>{text}</a>
+}
+
+function details(event: AnyEvent): JSX.Element | null {
+  const [before, subject, after] = detailsOf(event)
+  if (before + subject === '') return null
+  return (
+    <span>
+      {before}
+      {subject !== '' && <Text>{subject}</Text>}
+      {after}
+    </span>
+  )
+}
