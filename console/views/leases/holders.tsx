@@ -162,7 +162,13 @@ export function Waiters({ lease, params }: { lease: Lease } & ViewProps): JSX.El
         {
           title: 'Gives up in',
           kind: 'number',
-          cell: ({ remainingMs }) => <TimeLeft remainingMs={remainingMs} readAt={poll.requestedAt} />,
+          // An unlimited wait always reports the maximum.
+          cell: ({ remainingMs }) =>
+            remainingMs === LIMITS.waitMsMax ? (
+              '1 h or more'
+            ) : (
+              <TimeLeft remainingMs={remainingMs} readAt={poll.requestedAt} />
+            ),
         },
       ]}
     />

@@ -34,7 +34,7 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
   const rows = (name: string) => page.getByRole('table', { name }).locator('tbody tr')
   // Other scenarios may have left denials on their own quotas.
   const quota = rows('Throttling')
-    .filter({ hasText: `${denied} denied` })
+    .filter({ has: page.getByText(`${denied} denied`, { exact: true }) })
     .filter({ hasText: 'Per-key' })
   await quota.first().waitFor()
   await saveScreenshots(page, 'incident-throttled-overview')
