@@ -19,8 +19,10 @@ import { type ActivityWindow, type AskPeers, reportQuotas } from '../routes/acti
 const STEP_MS = QUOTA_LIMITS.activityStepMs
 /** The answers of other members are reused for up to this long, however many callers poll. */
 const CACHE_MS = 1_000
-/** Each query opens a connection to every member. Beyond this many at once, the others are left out. */
+/** Each query opens a connection to every member. Further queries wait for their turn. */
 const IN_FLIGHT_MAX = 16
+/** Beyond this many queries in flight or waiting, the other members are left out. */
+const PENDING_MAX = 128
 /** This many names or prefixes fit a query. */
 export const NAMES_MAX = 100
 
@@ -33,7 +35,9 @@ export class ClusterQuotaActivity {
   readonly #askPeers: AskPeers
   readonly #cache = new Map<string, Promise<readonly MemberReport[]>>()
   #cachedMs = Number.NEGATIVE_INFINITY
-  #inFlight = 0
+  /** The last query of each of IN_FLIGHT_MAX queues, which are used in turn. */
+  readonly #tails: Promise<unknown>[] = []
+  #pending = 0
 
   constructor(context: Context, askPeers: AskPeers = async () => []) {
     this.#context = context
@@ -107,11 +111,14 @@ export class ClusterQuotaActivity {
     }
     const id = JSON.stringify([window.endMs, window.quotas])
     const cached = this.#cache.get(id)
-    if (cached !== undefined || this.#inFlight >= IN_FLIGHT_MAX) return cached ?? []
-    this.#inFlight++
-    const reports = this.#askPeers(window)
+    if (cached !== undefined || this.#pending >= PENDING_MAX) return cached ?? []
+    this.#pending++
+    const turn = this.#tails.length < IN_FLIGHT_MAX ? Promise.resolve() : this.#tails.shift()!
+    const reports = turn
+      .then(() => this.#askPeers(window))
       .then((answers) => answers.flatMap(({ member, quotas }) => (quotas === undefined ? [] : [{ member, ...quotas }])))
-      .finally(() => this.#inFlight--)
+      .finally(() => this.#pending--)
+    this.#tails.push(reports.catch(() => {}))
     this.#cache.set(id, reports)
     return reports
   }

@@ -14,12 +14,17 @@ const cluster = await startCluster(3)
 const apps: App[] = []
 /** The index of a member that ignores the question about takes, as 0.3.0 does. */
 let older = -1
+let [delayMs, asking, askingMax] = [0, 0, 0]
 for (const [at, { replica, clock }] of cluster.members.entries()) {
   const ports = { replica, clock, random: seeded(at + 1), telemetry: silent }
-  const askPeers: AskPeers = async ({ quotas, ...window }) =>
-    apps.flatMap((app, other) =>
+  const askPeers: AskPeers = async ({ quotas, ...window }) => {
+    askingMax = Math.max(askingMax, ++asking)
+    if (delayMs > 0) await new Promise<void>((resolve) => clock.after(delayMs, resolve))
+    asking--
+    return apps.flatMap((app, other) =>
       other === at ? [] : [app.activity({ ...window, ...(quotas && other !== older && { quotas }) })],
     )
+  }
   apps.push(await createHttp({ ...ports, quotas: createQuotas(ports), askPeers, info: { version: '0' } }))
 }
 const checkResponse = createChecker((await cluster.until(apps[0]!.inject('/openapi.json'))).json())
@@ -167,6 +172,14 @@ t.test('a quota that is deleted and created again starts from zero, and a change
   await take(2, 'g', { key: 'new' })
   await cluster.advance(1_000)
   t.strictSame([await takesOf('g'), await keysOf('g')], [[1, 1, 0], [['new', 1, 0]]])
+})
+
+t.test('reads beyond the limit of concurrent queries still cover all members', async (t) => {
+  delayMs = 20
+  const reads = Array.from({ length: 40 }, (_, at) => apps[0]!.inject(`/v1/quotas/a/top?key=k${at}`))
+  const missing = (await cluster.until(Promise.all(reads))).map((response) => response.json().missingMembers)
+  delayMs = 0
+  t.strictSame([[...new Set(missing)], askingMax], [[undefined], 16])
 })
 
 t.test('invalid queries are rejected', async (t) => {
