@@ -45,6 +45,7 @@ export interface KeyCost {
 /** The part of KeyQueues that a queue uses. */
 export interface KeyQueueOwner {
   readonly quota: string
+  readonly denials: { count(key: string): void }
   /** The longest time between polls, because a key may be unblocked, refunded or reset at any moment. */
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
@@ -100,6 +101,8 @@ export class KeyQueue {
   #inDoubt: Request | null = null
   /** A take that the member did not let wait. It asks again when the next poll is due. */
   #polling: KeyTake | null = null
+  /** The take that the last request was sent for. If it is rejected, the member has counted that. */
+  #asked: KeyTake | null = null
   #peeking = false
   #sentMs = 0
   #reply: Reply | null = null
@@ -141,7 +144,10 @@ export class KeyQueue {
         least,
         sinceMs,
         criticality: criticality ?? null,
-        done: leaving(resolve),
+        done: leaving((admission: Admission) => {
+          if (!admission.admitted && take !== this.#asked) this.#owner.denials.count(this.key)
+          resolve(admission)
+        }),
         defer: leaving((nowMs: number) => {
           const rest = { ...options, timeoutMs: deadlineMs - nowMs }
           resolve(this.#owner.deferredQueue(this.key, cost).add(cost, rest, sinceMs))
@@ -251,6 +257,7 @@ export class KeyQueue {
     const call = new KeyTakeCall(this.#deps, take, sinceMs, waitMs, this.#inDoubt?.call)
     this.#inFlight = { call, batch }
     this.#inDoubt = null
+    this.#asked = first
     this.#sentMs = nowMs
     this.#woken = false
     call.criticality = this.#waiting.criticality

@@ -4,6 +4,7 @@ import { takeItem } from '@leasehold/protocol'
 import { abortedError, checked, closedError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { POLL_MS } from './exhaustion-cache.js'
+import { KeyDenials } from './key-denials.js'
 import { type KeyCost, KeyQueue, type KeyQueueDeps, type KeyQueueOwner } from './key-queue.js'
 import type { Pause } from './pause.js'
 import { tooManyWaitingError } from './results.js'
@@ -25,6 +26,7 @@ const nameOf = ({ tokens, upTo, plan }: KeyCost): string => `${upTo ? 1 : tokens
 
 export class KeyQueues implements KeyQueueOwner {
   readonly quota: string
+  readonly denials: KeyDenials
   readonly #deps: KeyQueueDeps
   readonly #pause: Pause
   readonly #keys = new Map<string, WaitingKey>()
@@ -35,6 +37,7 @@ export class KeyQueues implements KeyQueueOwner {
     this.#pause = pause
     this.#deps = deps
     this.quota = quota
+    this.denials = new KeyDenials(deps, quota)
   }
 
   get pollMs(): number {
@@ -81,6 +84,7 @@ export class KeyQueues implements KeyQueueOwner {
   }
 
   close(): void {
+    this.denials.close()
     for (const queue of this.#all()) queue.failAll(closedError('no'))
   }
 

@@ -252,6 +252,8 @@ export const QUOTA_OPS = {
           tag: 4,
           format: QUOTA_FORMAT,
         }),
+        /** That of TakeRequest. It requires TAKE_COUNTS_REVISION. */
+        denied: takeCount(5, 'Takes of the key that the client has rejected without a request'),
       },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],

@@ -40,6 +40,8 @@ export interface TakeRequest {
   readonly abandoned?: boolean | undefined
   /** Its sender asks again if a denial's retry time is below this, so such a denial is not counted. */
   readonly retriesWithinMs?: number | undefined
+  /** With a peek: how many takes of its key the sender has rejected by itself. For display only. */
+  readonly denied?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */

@@ -46,8 +46,8 @@ export function withCallerGroups({ groups }: AuthContext, command: ClientCommand
   return carriesGroups ? ({ ...command, groups } as ClientCommand) : command
 }
 
-export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): void {
-  const readOnly = mode === TAKE.peek || mode === TAKE.check
+export function authorizeTake(auth: AuthContext, { mode, items, denied }: TakeRequest): void {
+  const readOnly = (mode === TAKE.peek || mode === TAKE.check) && !denied
   for (const { quota } of items) auth.authorize('quota:take', quota, readOnly ? 'quota:read' : undefined)
 }
 

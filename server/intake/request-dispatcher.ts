@@ -290,7 +290,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
-  #takeOf({ take, waitMs, ageMs, abandoned, retriesWithinMs }: Message<'take'>, { id }: Header): TakeRequest {
+  #takeOf({ take, waitMs, ageMs, abandoned, retriesWithinMs, denied }: Message<'take'>, { id }: Header): TakeRequest {
     if (this.#sink.notify === undefined) return take
     const { mode, items } = take
     this.#sessionKey ||= `${this.#sender.principal} ${this.#sender.scope}`
@@ -301,6 +301,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
       ageMs,
       abandoned,
       retriesWithinMs,
+      denied,
       idempotencyKey: this.#sessionKey,
       requestId: id,
       countsAttempts: true,

@@ -162,3 +162,12 @@ t.test('a take that times out in the queue of a key is denied, and an aborted on
   await fleet.run(2_000)
   t.strictSame([await late, countsOf(fleet)], ['QUOTA_EXCEEDED', [1, 1, 0]])
 })
+
+t.test('takes of a key that are rejected on one reply all count', async (t) => {
+  const fleet = await Fleet.of(1)
+  await fleet.set('q', { bandwidths: [{ tokens: 1, perMs: 86_400_000 }], perKey: true })
+  const quota = fleet.client().quota('q')
+  await fleet.until(Promise.allSettled(Array.from({ length: 10 }, () => quota.take(1, { key: 'k', timeout: 500 }))))
+  await fleet.run(6_000)
+  t.strictSame(countsOf(fleet), [1, 9, 0])
+})

@@ -39,8 +39,10 @@ export class QuotaActivity {
    * count if its sender is going to ask again.
    */
   countReply(take: TakeRequest, code: number, fields: readonly unknown[], nowMs: number): void {
-    const { mode, items, retriesWithinMs } = take
-    if (mode === TAKE.peek || (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire)) return
+    const { mode, items, retriesWithinMs, denied } = take
+    if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return
+    if (denied) this.countDenial(items, false, nowMs, denied)
+    if (mode === TAKE.peek) return
     if (code !== OK && retriesWithinMs !== undefined && EXCEEDED.decode(fields).retryAfterMs < retriesWithinMs) return
     this.#advance(nowMs)
     if (code === OK && mode !== TAKE.check)
@@ -50,15 +52,15 @@ export class QuotaActivity {
     this.countDenial(items, code === OK, nowMs)
   }
 
-  countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number): void {
+  countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number, takes = 1): void {
     this.#advance(nowMs)
     const { quota, key } = deniedItemOf(items)
     const counts = this.#countsOf(quota)
-    counts.add(isShadow ? SHADOW_DENIED : DENIED, 1, this.#step)
+    counts.add(isShadow ? SHADOW_DENIED : DENIED, takes, this.#step)
     counts.lastDeniedStep = this.#step
     if (key === null) return
     const sketch = isShadow ? this.#shadowDeniedKeys : this.#deniedKeys
-    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period)
+    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes)
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */

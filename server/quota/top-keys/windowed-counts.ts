@@ -33,17 +33,17 @@ export class WindowedCounts<Group> {
   }
 
   /** `period` must never decrease. */
-  add(group: Group, key: string, hash: number, period: number): void {
+  add(group: Group, key: string, hash: number, period: number, events: number): void {
     const current = this.#periods.get(period) ?? this.#start(period)
     const exact = current.exact.get(group)
     const count = exact?.get(key)
-    if (count !== undefined) exact!.set(key, count + 1)
+    if (count !== undefined) exact!.set(key, count + events)
     else if (current.exactKeys < this.#counters && (exact?.size ?? 0) < this.#exactPerGroup) {
-      current.exact.set(group, (exact ?? new Map()).set(key, 1))
+      current.exact.set(group, (exact ?? new Map()).set(key, events))
       current.exactKeys++
     } else {
       current.sketch ??= new CounterHeap(this.#counters)
-      current.sketch.add(group, key, hash, 1)
+      current.sketch.add(group, key, hash, events)
     }
   }
 

@@ -1,0 +1,48 @@
+/** Reports the takes of a per-key quota that this process rejects on the reply to another take, which no member sees. */
+
+import { encodeRequest, LIMITS, OP, QUOTA_OPS, TAKE, TAKE_COUNTS_REVISION, takeItem } from '@leasehold/protocol'
+import { CallbackCall } from '../rpc/call.js'
+import { Alarm } from '../time/timer-wheel.js'
+import type { KeyQueueDeps } from './key-queue.js'
+
+const REPORT_MS = 5_000
+const REPLY_MS_MAX = 500
+/** Each key costs one request per report. The rejections of further keys are not counted. */
+const KEYS_MAX = 64
+
+export class KeyDenials {
+  readonly #deps: KeyQueueDeps
+  readonly #quota: string
+  readonly #counts = new Map<string, number>()
+  readonly #alarm = new Alarm((nowMs) => this.#report(nowMs))
+
+  constructor(deps: KeyQueueDeps, quota: string) {
+    this.#deps = deps
+    this.#quota = quota
+  }
+
+  count(key: string): void {
+    const { clocks, wheel } = this.#deps
+    if (this.#counts.size === 0) wheel.set(this.#alarm, clocks.monotonicMs() + REPORT_MS)
+    const count = this.#counts.get(key) ?? 0
+    if (count > 0 || this.#counts.size < KEYS_MAX) this.#counts.set(key, Math.min(count + 1, LIMITS.quotaTokensMax))
+  }
+
+  close(): void {
+    this.#deps.wheel.clear(this.#alarm)
+    this.#counts.clear()
+  }
+
+  #report(nowMs: number): void {
+    const { calls, connections } = this.#deps
+    const isCounted = () => connections.revision >= TAKE_COUNTS_REVISION
+    for (const [key, denied] of connections.open && isCounted() ? this.#counts : []) {
+      const take = { mode: TAKE.peek, items: [takeItem(this.#quota, 1, key)] }
+      const fields = () => encodeRequest(QUOTA_OPS.take, { take, ...(isCounted() && { denied }) })
+      const ignore = () => {}
+      const call = new CallbackCall({ op: OP.take, keepAlive: false, fields, answered: ignore, failed: ignore })
+      calls.submit(call, nowMs + REPLY_MS_MAX)
+    }
+    this.#counts.clear()
+  }
+}
