@@ -45,3 +45,9 @@ export function parseTime(text: string, nowMs: number = Date.now()): number | nu
   const times = candidates.flatMap((ms) => (ms === null ? [] : isLocal ? sameClockTimes(ms).reverse() : ms))
   return times.find((ms) => ms <= nowMs) ?? null
 }
+
+/** Like `parseTime`, for the end of a range. A time of day that would end it before `startMs` means the next one. */
+export function parseEndTime(text: string, startMs: number, nowMs: number): number | null {
+  const ms = parseTime(text, nowMs)
+  return ms !== null && ms < startMs ? parseTime(text, startMs + DAY_MS) : ms
+}

@@ -1,6 +1,6 @@
 /** Times in the chosen zone, and the text that users type or paste. */
 import { formatPreciseTime, formatTick, formatTime, formatTimeInput } from '@leasehold/console/ui/format.js'
-import { parseTime } from '@leasehold/console/ui/parse-time.js'
+import { parseEndTime, parseTime } from '@leasehold/console/ui/parse-time.js'
 import { setTimeZone, type TimeZone } from '@leasehold/console/ui/time-zone.js'
 import { fromTyped, toTyped } from '@leasehold/console/ui/typed-text.js'
 import t from '#tap'
@@ -27,6 +27,15 @@ t.test('a time is shown in the chosen zone, and what is shown can be typed', asy
     t.strictSame([formatTime(AT), formatTimeInput(AT), formatTick(AT, 60_000)], expected)
     t.strictSame([parseTime(formatPreciseTime(AT), AT), parseTime(formatTimeInput(AT), AT)], [AT, AT])
   }
+})
+
+t.test('a range may end later today', async (t) => {
+  use('utc', 'Asia/Kolkata')
+  const at = (time: string): number => Date.parse(`2026-05-${time}Z`)
+  const now = at('02T07:58')
+  t.equal(parseEndTime('08:30', at('02T07:50'), now), at('02T08:30'))
+  t.equal(parseEndTime('08:30', at('01T08:10'), now), at('01T08:30'))
+  t.equal(parseEndTime('2026-05-01 08:30', at('02T07:50'), now), at('01T08:30'), 'a date never moves')
 })
 
 t.test('a typed time is in the chosen zone unless it has one, and without a date it is in the past', async (t) => {

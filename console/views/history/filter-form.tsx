@@ -6,7 +6,7 @@ import type { Params } from '../../api/request.js'
 import { serverNow } from '../../api/server-clock.js'
 import { setParams, type ViewProps } from '../../app/route.js'
 import { formatTimeInput, visible } from '../../ui/format.js'
-import { parseTime } from '../../ui/parse-time.js'
+import { parseEndTime, parseTime } from '../../ui/parse-time.js'
 import { Search } from '../../ui/search.js'
 import { zoneLabel } from '../../ui/time-zone.js'
 import { describeEvent } from './describe-event.js'
@@ -48,7 +48,7 @@ export function FilterForm({ params }: ViewProps): JSX.Element {
         </select>
       </label>
       <TimeField label="From" value={since} onChange={(value) => filter({ since: value, last: null })} />
-      <TimeField label="Until" value={until} onChange={(value) => filter({ until: value, last: null })} />
+      <TimeField label="Until" value={until} start={since} onChange={(value) => filter({ until: value, last: null })} />
       <label>
         Order
         <select value={order ?? ''} onChange={({ currentTarget }) => filter({ order: currentTarget.value })}>
@@ -99,17 +99,20 @@ interface TimeFieldProps {
   readonly label: string
   /** In RFC 3339, so that a link means the same in every time zone. */
   readonly value: string | undefined
+  /** For the end of a range: its start. */
+  readonly start?: string | undefined
   readonly onChange: (value: string | null) => void
 }
 
 /** Applies its time on Enter, or when it loses the focus. */
-function TimeField({ label, value, onChange }: TimeFieldProps): JSX.Element {
+function TimeField({ label, value, start, onChange }: TimeFieldProps): JSX.Element {
   const ms = Date.parse(value ?? '')
+  const startMs = Date.parse(start ?? '')
   const shown = Number.isNaN(ms) ? (value ?? '') : formatTimeInput(ms)
   const [draft, setDraft] = useState<{ of: string; text: string; isInvalid?: boolean } | null>(null)
   const current = draft?.of === shown ? draft : null
   const apply = (text: string): void => {
-    const parsedMs = parseTime(text, serverNow())
+    const parsedMs = start === undefined ? parseTime(text, serverNow()) : parseEndTime(text, startMs, serverNow())
     if (parsedMs === null && text.trim() !== '') setDraft({ of: shown, text, isInvalid: true })
     else {
       setDraft(null)
@@ -129,6 +132,7 @@ function TimeField({ label, value, onChange }: TimeFieldProps): JSX.Element {
         onChange={({ currentTarget }) => apply(currentTarget.value)}
       />
       {current?.isInvalid && <span role="alert">Not applied. Type a time such as 03:12 or 2026-11-22 03:12.</span>}
+      {ms < startMs && <span role="alert">This is before the start of the range.</span>}
     </label>
   )
 }

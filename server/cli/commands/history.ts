@@ -13,7 +13,7 @@ import { chainHash } from '../api/chain-hash.js'
 import type { HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
-import { parseTime } from '../framework/value-parsers.js'
+import { parseEndTime, parseTime } from '../framework/value-parsers.js'
 import { cellsWithPrincipal, clusterEventCells, eventCells } from '../io/events.js'
 import { Columns, formatDuration, jsonLine } from '../io/output.js'
 import { leasePath } from './lease.js'
@@ -85,10 +85,7 @@ export const history = command({
         `--type ${type} and --after cannot be combined: cluster events have no cursor; use --since`,
       ])
     const path = name === '' ? '/v1/history' : leasePath(name, '/history')
-    const range = {
-      since: since === undefined ? undefined : new Date(parseTime(since)).toISOString(),
-      until: until === undefined ? undefined : new Date(parseTime(until)).toISOString(),
-    }
+    const range = rangeOf(since, until, io)
     const newestFirst = reverse || tail !== undefined
     const query = {
       after: settings.after,
@@ -140,6 +137,15 @@ export const history = command({
     return EXIT.ok
   },
 })
+
+function rangeOf(sinceText: string | undefined, untilText: string | undefined, io: Io): PageQuery {
+  const sinceMs = sinceText === undefined ? undefined : parseTime(sinceText)
+  const untilMs = untilText === undefined ? undefined : parseEndTime(untilText, sinceMs)
+  const [since, until] = [sinceMs, untilMs].map((ms) => (ms === undefined ? undefined : new Date(ms).toISOString()))
+  if (sinceMs !== undefined && untilMs !== undefined && untilMs < sinceMs)
+    io.err(`warning: --until (${until}) is before --since (${since})\n`)
+  return { since, until }
+}
 
 type Change = EventBody | Body<'ClusterEvent'>
 

@@ -102,6 +102,12 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   return ms
 }
 
+/** Like `parseTime`, for the end of a range. A time of day that would end it before `startMs` means the next one. */
+export function parseEndTime(text: string, startMs: number | undefined, nowMs = Date.now()): number {
+  const ms = parseTime(text, nowMs)
+  return startMs !== undefined && ms < startMs && HOUR.test(text) ? parseTime(text, startMs + 86_400_000) : ms
+}
+
 /**
  * Parses `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50). The burst is 0 if omitted. Throws ProtocolError, or an
  * Error whose message is meant to follow the flag's name.

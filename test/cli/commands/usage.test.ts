@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
-import { parseTime } from '#server/cli/framework/value-parsers.js'
+import { parseEndTime, parseTime } from '#server/cli/framework/value-parsers.js'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { inProcess, leasehold, scratch } from '../../support/process.js'
@@ -40,6 +40,15 @@ t.test('a time without a date means its most recent occurrence', async (t) => {
   t.equal(parseTime('1h30m', now), now - 5_400_000)
   for (const wrong of ['24:00', '3am', '3', '1x', 'yesterday'])
     t.throws(() => parseTime(wrong, now), { message: /^expects 1h \(ago\), 03:00,/ }, wrong)
+})
+
+t.test('a range may end later today', async (t) => {
+  const at = (day: number, hour: number, minute: number): number => new Date(2026, 4, day, hour, minute).getTime()
+  const now = at(2, 7, 58)
+  t.equal(parseEndTime('08:30', at(2, 7, 50), now), at(2, 8, 30))
+  t.equal(parseEndTime('08:30', at(1, 8, 10), now), at(1, 8, 30))
+  t.equal(parseEndTime('08:30', undefined, now), at(1, 8, 30))
+  t.equal(parseEndTime('1h', at(2, 7, 50), now), at(2, 6, 58), 'a time ago never moves')
 })
 
 t.test('precedence is flag, environment, config file, default', async (t) => {
