@@ -84,6 +84,10 @@ t.test('the problems that members report are included, worst first', async (t) =
   const shed = (rejected: number[]): string => textOf(clusterOf([{}]), { ...IDLE, series: { ...SERIES, rejected } })
   t.match(shed([1, 0, 0, 0, 0, 0]), /^warn: The cluster is shedding load.*$/)
   t.match(shed([1, 0, 0, 0, 0, 0, 0]), /^good/, 'after 30 s, it is over')
+  const afterElection = (ageMs: number): string =>
+    textOf(clusterOf([{}], { election: { atMs: 1, ageMs } }), { ...IDLE, series: { ...SERIES, rejected: [1] } })
+  t.match(afterElection(5_000), /^warn: A new leader was just elected.*$/)
+  t.match(afterElection(60_000), /^warn: The cluster is shedding load.*$/)
   const problems = [{ severity: 'critical', code: 'NEW', detail: 'the disk is full' }] as const
   t.match(textOf(clusterOf([{}, {}]), { ...IDLE, problems }), /^bad: .*he disk is full.*\nwarn/)
   t.match(textOf(clusterOf([{}, {}, {}]), { ...IDLE, members: ['n1', 'n2'] }), /^warn: n3 is connected, but.*$/)

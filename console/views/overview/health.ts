@@ -4,6 +4,8 @@ import { type Activity, type Cluster, LAG_MAX, type Member, stateOf } from './cl
 
 /** Shed load is reported for this long afterward. */
 const RECENT_MS = 30_000
+/** How much older the request rates may be than the cluster's status. */
+const SERIES_LAG_MS = 15_000
 const LIST = new Intl.ListFormat('en-US')
 const SEVERITY = ['bad', 'warn', 'info', 'good'] as const
 
@@ -101,8 +103,14 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
     yield { tone: 'warn', summary: `${are(silent)} connected, but not reporting.`, advice }
   }
   if (series.rejected.slice(-Math.ceil(RECENT_MS / stepMs)).some((rate) => rate > 0)) {
-    const advice = `In the last ${RECENT_MS / 1_000} s, requests were rejected because of overload or a capacity limit.`
-    yield { tone: 'warn', summary: 'The cluster is shedding load.', advice }
+    const rejected = `In the last ${RECENT_MS / 1_000} s, requests were rejected`
+    if (cluster.election && cluster.election.ageMs < RECENT_MS + SERIES_LAG_MS) {
+      const advice = `${rejected}. Some miss their deadlines in any election; if it continues, the cause is overload.`
+      yield { tone: 'warn', summary: 'A new leader was just elected.', advice }
+    } else {
+      const advice = `${rejected} because of overload or a capacity limit.`
+      yield { tone: 'warn', summary: 'The cluster is shedding load.', advice }
+    }
   }
   for (const { severity, code, detail } of problems) {
     if (cluster.leader === null && code === 'NOT_READY' && detail.includes('no leader')) continue

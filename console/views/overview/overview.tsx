@@ -27,6 +27,7 @@ export function Overview(): JSX.Element {
   return (
     <Page title="Overview">
       {readsCluster ? <Status /> : <Permissions />}
+      {!readsCluster && <ThrottledQuotas />}
       {!readsCluster && <WaitingLeases />}
       <RecentEvents />
     </Page>

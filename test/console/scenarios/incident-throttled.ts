@@ -56,6 +56,9 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
   await saveScreenshots(page, 'incident-throttled')
   await fixture.audit(t, page)
 
+  const teamPage = await fixture.open('#/overview', { role: [{ prefix: 'checkout/', verbs: ['quota:read'] }] })
+  await teamPage.getByRole('table', { name: 'Throttling' }).getByRole('link', { name: QUOTA }).waitFor()
+
   const { key } = await fixture.createKey([{ prefix: 'search/', verbs: ['quota:read'] }])
   const read = (resource: string) => fixture.http('GET', resource, undefined, { authorization: `Bearer ${key}` })
   t.strictSame(await (await read('quotas?order=denied')).json(), { quotas: [], next: null }, 'roles hide the quota')
