@@ -263,7 +263,7 @@ export class MemberQuotas implements QuotaService {
   /** Loads the persisted per-key buckets. Must be called after the state is recovered and before the first request. */
   load(): Promise<void> {
     const { quotas } = this.#replica.state.listQuotas({ prefix: '', after: null, limit: 1 })
-    if (quotas.length > 0) this.activity.restarted(this.#clock.monotonicMs())
+    this.activity.start(this.#clock.monotonicMs(), quotas.length > 0)
     return this.#keyed.load(this.#clock.monotonicMs())
   }
 

@@ -166,6 +166,24 @@ t.test('a shadow quota sends no RateLimit headers, from its first token on', asy
   }
 })
 
+t.test('checks count as takes, with their key and plan', async (t) => {
+  const { api, check } = await fixture(t)
+  await api('PUT', 'quotas/q', { ...perDay(100), perKey: true, plans: { trial: perDay(2) } })
+  const statuses: number[] = []
+  for (let at = 0; at < 5; at++)
+    statuses.push((await check('q?by=address&plan=trial', { 'x-forwarded-for': '203.0.113.1' })).status)
+  const { takes, keys } = await api('GET', 'quotas/q/top?order=denied')
+  t.strictSame(
+    statuses.map((status) => status === 429),
+    [false, false, true, true, true],
+  )
+  t.strictSame(takes, { admitted: 2, denied: 3, shadowDenied: 0 })
+  t.strictSame(
+    keys.map(({ key, denied, deniedPlan }: Record<string, unknown>) => [key, denied, deniedPlan]),
+    [['203.0.113.1', 3, 'trial']],
+  )
+})
+
 t.test('CORS preflights', async (t) => {
   const { api, check, telemetry } = await fixture(t)
   const preflight = {

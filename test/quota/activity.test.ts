@@ -21,7 +21,11 @@ t.test('a quota and its keys forget a denial at the same time, and a reused step
   admit('q', 'k', 200_000)
   const { series } = report({ kind: 'series', quota: 'q' }, 300_000)
   t.strictSame([series!.denied.indexOf(1), series!.admitted.indexOf(1), series!.denied.length], [0, 40, 60])
-  t.strictSame(report(keysOf('q'), 329_999), { quotas: [['q', 1, 1, 0]], keys: [['k', 0, 1, 0]], keyError: 0 })
+  t.strictSame(report(keysOf('q'), 329_999), {
+    quotas: [['q', 1, 1, 0]],
+    keys: [['k', 0, 1, 0, 328_999, null]],
+    keyError: 0,
+  })
   admit('q', 'k', 330_000)
   t.strictSame(report(keysOf('q'), 330_000), { quotas: [['q', 2, 0, 0]], keys: [], keyError: 0 })
   t.strictSame(report({ kind: 'denied', prefixes: [''] }, 330_000), { quotas: [] })
@@ -48,19 +52,41 @@ t.test('a flood of denied keys does not hide those of another quota', async (t) 
   for (let at = 0; at < 3 * L.deniedKeyCounters; at++) deny('flood', `${at}`, 0)
   for (const key of ['after', 'after']) deny('quiet', key, 0)
   const keys = [
-    ['after', 0, 2, 0],
-    ['before', 0, 1, 0],
+    ['after', 0, 2, 0, 0, null],
+    ['before', 0, 1, 0, 0, null],
   ]
   t.strictSame(report(keysOf('quiet'), 0), { quotas: [['quiet', 0, 3, 0]], keys, keyError: 0 })
 })
 
-t.test('reports are partial for 5 minutes after a restart', async (t) => {
+t.test('a member reports how long it has counted, until that is 5 minutes', async (t) => {
   const { activity, report } = start()
-  activity.restarted(1_000)
+  activity.start(1_000, true)
   t.strictSame(
-    [300_999, 301_000].map((nowMs) => report(keysOf('q'), nowMs).isPartial),
-    [true, undefined],
+    [300_999, 301_000].map((nowMs) => report({ kind: 'counts', quotas: [] }, nowMs)),
+    [{ quotas: [], countedMs: 299_999, hasRestarted: true }, { quotas: [] }],
   )
+})
+
+t.test("a key's row has the plan of its latest denial, also in a flood and in shadow mode", async (t) => {
+  const { activity, report } = start()
+  const deny = (key: string, plan: string, nowMs: number, isShadow = false) =>
+    activity.countDenial([{ quota: 'q', key, cost: 1, plan }], isShadow, nowMs)
+  const latest = (key: string) => report({ kind: 'keys', quota: 'q', key }, 40_000).keys![0]!.slice(4)
+  deny('earlier period', 'old', 0)
+  for (const key of ['earlier period', 'exact', 'shadow']) deny(key, key === 'earlier period' ? 'new' : 'old', 31_000)
+  deny('exact', 'new', 32_000)
+  deny('shadow', 'new', 33_000, true)
+  for (let at = 0; at < 2 * L.deniedKeyCounters; at++) {
+    deny(`${at}`, 'flood', 34_000)
+    if (at % 64 === 0 && at >= L.deniedKeysExactPerQuota) deny('sketch', `p${at / 64}`, 34_000)
+  }
+  t.strictSame(['earlier period', 'exact', 'shadow', 'sketch', 'never'].map(latest), [
+    [9_000, 'new'],
+    [8_000, 'new'],
+    [7_000, 'new'],
+    [6_000, 'p63'],
+    [],
+  ])
 })
 
 t.test('the number of quotas with counts is limited, and the most denied of a prefix come first', async (t) => {

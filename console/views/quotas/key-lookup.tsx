@@ -1,6 +1,7 @@
 /** Looks up one key of a per-key quota: its denials, limits, plan and block. A lookup takes no tokens. */
 import type { Body } from '@leasehold/server/bodies'
 import { Fragment, type JSX } from 'preact'
+import { useState } from 'preact/hooks'
 import { ApiError, path, query, request } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { setParams } from '../../app/route.js'
@@ -11,7 +12,16 @@ import { Badge } from '../../ui/notice.js'
 import { Search } from '../../ui/search.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, ResetAction } from './actions.js'
-import { fitsInPath, formatPlan, hasAllowances, planOf, type Quota, type Top } from './model.js'
+import {
+  fitsInPath,
+  formatCounted,
+  formatPlan,
+  hasAllowances,
+  hasPlans,
+  planOf,
+  type Quota,
+  type Top,
+} from './model.js'
 import { DenialBadges, Level, QuotaLink } from './parts.js'
 
 type KeyState = Body<'KeyState'>
@@ -28,7 +38,7 @@ export function KeyLookup({ quota, quotaKey }: { quota: Quota; quotaKey: string 
           onChange={(key) => setParams({ key })}
         />
         {!quotaKey && <Empty title="Is a customer being limited?">Type their key, or select one from a list.</Empty>}
-        {quotaKey && (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
+        {quotaKey && <KeyUnderPlan key={quotaKey} {...{ quota, quotaKey }} />}
       </div>
     </Card>
   )
@@ -39,10 +49,56 @@ interface Props {
   readonly quotaKey: string
 }
 
-function Key({ quota, quotaKey }: Props): JSX.Element {
+interface KeyProps extends Props {
+  readonly top: Top | undefined
+  /** The plan to read the key under, as if a take named it. Null is the default limit, and undefined is not known yet. */
+  readonly under: string | null | undefined
+}
+
+/** Without an assigned plan, a key's limits depend on the plan that its takes name. */
+function KeyUnderPlan({ quota, quotaKey }: Props): JSX.Element {
+  const { data: top, error } = usePoll<Top>(path`quotas/${quota.name}/top` + query({ key: quotaKey }))
+  const [chosen, choose] = useState<string | null | undefined>(undefined)
+  const { plan: assigned, deniedPlan = null } = top?.keys[0] ?? {}
+  const plans = Object.keys(quota.plans ?? {})
+  const isOpen = hasPlans(quota) && assigned === undefined && !quota.keys.some(([key]) => key === quotaKey)
+  const wanted = chosen === undefined ? deniedPlan : chosen
+  const plan = isOpen && wanted !== null && plans.includes(wanted) ? wanted : null
+  // Showing the default limit meanwhile would make a throttled key look healthy.
+  const isLoading = isOpen && top === undefined && error === undefined
+  const props = { quota, quotaKey, top, under: isLoading ? undefined : plan }
+  return (
+    <>
+      {isOpen && !isLoading && (
+        <div class="quota-under-plan">
+          <label>
+            Show under plan{' '}
+            <select value={plan ?? ''} onChange={({ currentTarget }) => choose(currentTarget.value || null)}>
+              <option value="">Default</option>
+              {plans.map((name) => (
+                <option key={name} value={name}>
+                  {name}
+                </option>
+              ))}
+            </select>
+          </label>
+          <span class="muted">{planReason(deniedPlan, chosen !== undefined)}</span>
+        </div>
+      )}
+      {fitsInPath(quotaKey) ? <Key {...props} /> : <DotKey {...props} />}
+    </>
+  )
+}
+
+function planReason(deniedPlan: string | null, isChosen: boolean): string {
+  if (deniedPlan !== null) return `Its last denied take named ${deniedPlan}.`
+  return isChosen ? 'This assigns nothing.' : 'The default limit is assumed. Its takes may name a plan.'
+}
+
+function Key({ quota, quotaKey, top, under }: KeyProps): JSX.Element {
   const { name } = quota
-  const poll = usePoll<KeyState>(path`quotas/${name}/keys/${quotaKey}`)
-  const top = usePoll<Top>(path`quotas/${name}/top` + query({ key: quotaKey })).data
+  const resource = path`quotas/${name}/keys/${quotaKey}` + query({ plan: under })
+  const poll = usePoll<KeyState>(under === undefined ? null : resource)
   const recent = top?.keys[0]
   const isIdle =
     recent !== undefined && recent.ratePerS <= recent.errorPerS && recent.denied + recent.shadowDenied === 0
@@ -57,7 +113,7 @@ function Key({ quota, quotaKey }: Props): JSX.Element {
             <dt>Denials</dt>
             <dd>
               {recent === undefined ? '…' : <DenialBadges {...recent} error={top!.deniedError} />}
-              <span class="muted">in the last 5 minutes</span>
+              <span class="muted">{formatCounted(top)}</span>
             </dd>
             <dt>Remaining</dt>
             <dd>
@@ -95,7 +151,7 @@ function Key({ quota, quotaKey }: Props): JSX.Element {
             {redirect === undefined ? (
               <dd>
                 {plan === null ? 'None assigned' : <Text>{plan}</Text>}
-                <span class="muted">{formatPlan(planOf(quota, plan))}</span>
+                <span class="muted">{formatPlan(planOf(quota, plan ?? under))}</span>
               </dd>
             ) : (
               <dd>
@@ -126,10 +182,10 @@ function Usage({ remaining, limit, resetMs, used = limit - remaining, resetAtMs 
 }
 
 /** A key that cannot be in a path is read with a peek, which has the key in its body. */
-function DotKey({ quota: { name }, quotaKey: key }: Props): JSX.Element {
+function DotKey({ quota: { name }, quotaKey: key, under }: KeyProps): JSX.Element {
   const load = async (signal: AbortSignal): Promise<string> => {
     try {
-      const body = { key, peek: true }
+      const body = { key, peek: true, ...(under && { plan: under }) }
       const { remaining, limit } = await request<Body<'Taken'>>('POST', path`quotas/${name}/take`, { body, signal })
       return `${formatNumber(remaining)} of ${formatNumber(limit)} tokens remain.`
     } catch (error) {
@@ -138,7 +194,7 @@ function DotKey({ quota: { name }, quotaKey: key }: Props): JSX.Element {
     }
   }
   return (
-    <Loaded poll={usePoll(`peek ${key}`, { load })}>
+    <Loaded poll={usePoll(under === undefined ? null : `peek ${key} ${under ?? ''}`, { load })}>
       {(sentence) => <p>{sentence} A URL cannot contain this key, so reset or block it with the client library.</p>}
     </Loaded>
   )

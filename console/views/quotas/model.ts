@@ -2,7 +2,7 @@
 
 import type { Bandwidth, QuotaPlan } from '@leasehold/protocol'
 import type { Body, ListPage } from '@leasehold/server/bodies'
-import { formatDuration, formatNumber } from '../../ui/format.js'
+import { formatDuration, formatNumber, formatTime } from '../../ui/format.js'
 
 export type Quota = Body<'Quota'>
 export type QuotaPage = ListPage<'quotas'>
@@ -10,6 +10,7 @@ export type TopKey = Top['keys'][number]
 export type QuotaActivity = Body<'QuotaActivity'>
 export type Denials = Pick<TopKey, 'denied' | 'shadowDenied'>
 export type Top = Body<'Top'>
+export type Coverage = Pick<Top, 'missingMembers' | 'restartedMembers' | 'completeSince'>
 
 const PERIODS: Readonly<Record<number, string>> = { 1000: 's', 60000: 'min', 3600000: 'h', 86400000: 'day' }
 
@@ -38,6 +39,12 @@ export const burstOf = (bandwidths: readonly Bandwidth[]): number => Math.min(..
 /** The limits of a plan, or the quota's own if it has no such plan. */
 export const planOf = (quota: Quota, plan: string | null = null): QuotaPlan =>
   plan !== null && Object.hasOwn(quota.plans ?? {}, plan) ? quota.plans![plan]! : quota
+
+export const hasPlans = ({ plans = {} }: Quota): boolean => Object.keys(plans).length > 0
+
+/** The time that counts of takes cover. */
+export const formatCounted = ({ completeSince }: Coverage = {}): string =>
+  `in the last 5 minutes${completeSince === undefined ? '' : `, incomplete before ${formatTime(completeSince)}`}`
 
 /** When each step of the series ended. */
 export const timesOf = ({ endAt, stepMs, series: { admitted } }: QuotaActivity): number[] =>

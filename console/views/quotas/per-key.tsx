@@ -12,7 +12,18 @@ import { Pager, Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, useMayControl } from './actions.js'
 import { KeyLookup } from './key-lookup.js'
-import { burstOf, formatPlan, formatRate, hasAllowances, planOf, type Quota, type Top, type TopKey } from './model.js'
+import {
+  burstOf,
+  formatCounted,
+  formatPlan,
+  formatRate,
+  hasAllowances,
+  hasPlans,
+  planOf,
+  type Quota,
+  type Top,
+  type TopKey,
+} from './model.js'
 import { DenialBadges } from './parts.js'
 import { Takes, useActivity } from './takes.js'
 
@@ -32,7 +43,7 @@ export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JS
   )
   return (
     <>
-      <Card title="Most denied keys" note="Takes in the last 5 minutes">
+      <Card title="Most denied keys" note={`Takes ${formatCounted(denied.data)}`}>
         <Loaded poll={denied}>
           {(data) =>
             data.keys.length === 0 ? (
@@ -74,6 +85,12 @@ function NoDeniedKeys({ top: { takes } }: { top: Top }): JSX.Element {
   return <p class="muted">{isSpread ? 'So many keys were denied that none stands out.' : 'No key was denied.'}</p>
 }
 
+function planNote(quota: Quota, { plan, deniedPlan }: TopKey): string {
+  if (plan !== undefined) return plan
+  if (deniedPlan !== undefined) return `${deniedPlan}, named by its last denied take`
+  return hasPlans(quota) ? 'default, assumed' : ''
+}
+
 function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }): JSX.Element {
   const { name } = quota
   const { keys, totalPerS, deniedError } = top
@@ -99,9 +116,9 @@ function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }):
         { title: 'Requested', cell: ({ ratePerS }) => formatRate(ratePerS) },
         {
           title: 'Limit',
-          cell: ({ plan }) => (
+          cell: (row) => (
             <>
-              {formatPlan(planOf(quota, plan))} <span class="muted">{plan}</span>
+              {formatPlan(planOf(quota, row.plan ?? row.deniedPlan))} <span class="muted">{planNote(quota, row)}</span>
             </>
           ),
         },

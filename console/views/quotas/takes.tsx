@@ -3,11 +3,11 @@ import type { JSX } from 'preact'
 import { path } from '../../api/request.js'
 import { type Poll, usePoll } from '../../api/use-poll.js'
 import { Chart } from '../../ui/chart.js'
-import { formatNumber, visible } from '../../ui/format.js'
+import { formatNumber, formatTime, visible } from '../../ui/format.js'
 import { Card } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
-import { type Quota, type QuotaActivity, timesOf } from './model.js'
+import { type Coverage, type Quota, type QuotaActivity, timesOf } from './model.js'
 
 /** The series gain a value every 5 s. */
 const INTERVAL_MS = 5_000
@@ -33,7 +33,7 @@ function Charts({ quota, activity }: { quota: Quota; activity: QuotaActivity }):
   const shadow = { label: 'Would be denied', tone: 'warn', style: 'dashed', values: shadowDenied } as const
   return (
     <>
-      <MissingMembers members={activity.missingMembers} />
+      <IncompleteCounts of={activity} />
       <Chart
         {...CHART}
         label="Denied takes per second"
@@ -53,11 +53,19 @@ function Charts({ quota, activity }: { quota: Quota; activity: QuotaActivity }):
   )
 }
 
-export function MissingMembers({ members }: { members: readonly string[] | undefined }): JSX.Element | null {
-  if (members === undefined) return null
+export function IncompleteCounts({ of }: { of: Coverage }): JSX.Element {
+  const { missingMembers, restartedMembers = [], completeSince } = of
   return (
-    <Notice tone="warn">
-      Takes at {visible(members.join(', '))} may be missing, because of a recent restart or no report.
-    </Notice>
+    <>
+      {missingMembers !== undefined && (
+        <Notice tone="warn">Takes at {visible(missingMembers.join(', '))} are not counted: no report arrived.</Notice>
+      )}
+      {completeSince !== undefined && (
+        <Notice tone="warn">
+          Counts before {formatTime(completeSince)} are incomplete, because {visible(restartedMembers.join(', '))}{' '}
+          restarted or joined.
+        </Notice>
+      )}
+    </>
   )
 }

@@ -1,16 +1,16 @@
-/** The quotas that have recently denied takes, most denied first. Renders nothing while there are none. */
+/** The quotas that have recently denied takes, most denied first. Renders nothing if there are known to be none. */
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useContext } from 'preact/hooks'
 import { query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { IdentityContext } from '../../app/identity.js'
-import { formatNumber } from '../../ui/format.js'
+import { formatNumber, formatTime } from '../../ui/format.js'
 import { Card } from '../../ui/layout.js'
 import { Table } from '../../ui/table.js'
 import { formatPlan } from './model.js'
 import { DenialBadges, QuotaBadges, QuotaLink } from './parts.js'
-import { MissingMembers } from './takes.js'
+import { IncompleteCounts } from './takes.js'
 
 const INTERVAL_MS = 6_000
 
@@ -25,12 +25,20 @@ export function ThrottledQuotas({
   const mayRead = access === 'off' || rules.some(({ verbs }) => verbs.includes('quota:read'))
   const resource = `quotas${query({ order: 'denied', prefix, limit: limit + 1 })}`
   const { data } = usePoll<Body<'QuotaPage'>>(mayRead ? resource : null, { intervalMs: INTERVAL_MS })
-  if (data === undefined || data.quotas.length === 0) return null
+  if (data === undefined) return null
+  if (data.quotas.length === 0)
+    return data.completeSince === undefined ? null : (
+      <Card title="Throttling">
+        <p class="muted">
+          No denials since {formatTime(data.completeSince)}. Earlier counts are incomplete after a restart.
+        </p>
+      </Card>
+    )
   const note =
     data.quotas.length > limit ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes'
   return (
     <Card title="Throttling" note={note}>
-      <MissingMembers members={data.missingMembers} />
+      <IncompleteCounts of={data} />
       <Table
         label="Throttling"
         rows={data.quotas.slice(0, limit)}

@@ -88,11 +88,16 @@ function jsonEscape(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 }
 
-/** Formats a key or tenant, which may be any string. Quotes and escapes it if it has spaces or control characters. */
+/**
+ * Characters that a reader cannot see or tell apart: control, format and unassigned ones, spaces other than U+0020, blank
+ * letters and symbols, and combining marks that have nothing to attach to.
+ */
+const INVISIBLE = /[^\p{L}\p{M}\p{N}\p{P}\p{S} ]|[\p{Default_Ignorable_Code_Point}\u2800]|(?<=^"| )\p{M}/gu
+
+/** Formats a key or tenant, which may be any string. Quotes it if it has spaces or invisible characters, and escapes those. */
 export function keyText(key: string): string {
-  return /^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key)
-    ? key
-    : JSON.stringify(key).replaceAll(/[^\x20-\x7e]/gu, escapeCodePoint)
+  const isPlain = /^(?!\p{M})[^ ]+$/u.test(key) && key.search(INVISIBLE) < 0
+  return isPlain ? key : JSON.stringify(key).replaceAll(INVISIBLE, escapeCodePoint)
 }
 
 const escapeCodePoint = (character: string): string => `\\u{${character.codePointAt(0)?.toString(16)}}`

@@ -17,6 +17,7 @@ import type { Context } from '../context.js'
 import { type ActivityWindow, type AskPeers, reportQuotas } from '../routes/activity.js'
 
 const STEP_MS = QUOTA_LIMITS.activityStepMs
+const WINDOW_MS = QUOTA_LIMITS.activitySeriesSteps * STEP_MS
 /** The answers of other members are reused for up to this long, however many callers poll. */
 const CACHE_MS = 1_000
 /** Each query opens a connection to every member. Further queries wait for their turn. */
@@ -28,6 +29,14 @@ export const NAMES_MAX = 100
 
 interface MemberReport extends ActivityReport {
   readonly member: string
+  /** When it was requested, on this member's wall clock. The ages in the report count back from here. */
+  readonly askedMs: number
+}
+
+interface Coverage {
+  readonly missingMembers?: string[]
+  readonly restartedMembers?: string[]
+  readonly completeSince?: string
 }
 
 export class ClusterQuotaActivity {
@@ -76,20 +85,37 @@ export class ClusterQuotaActivity {
     const reports = await this.#collect({ kind: 'keys', quota, key })
     return {
       denials: sumRows(reports.flatMap(({ keys }) => keys!)),
+      deniedPlans: deniedPlansOf(reports),
       takes: takesOf(reports, quota),
       deniedError: reports.reduce((sum, { keyError }) => sum + keyError!, 0),
       ...this.#coverage(reports),
     }
   }
 
-  #coverage(reports: readonly MemberReport[]): { missingMembers?: string[] } {
+  #coverage(reports: readonly MemberReport[]): Coverage {
     const addresses = this.#context.replica.state.configuration?.addresses ?? {}
-    const members = new Set<string>(Object.keys(addresses).map(memberOf))
-    for (const { member, isPartial } of reports) {
-      if (isPartial) members.add(member)
-      else members.delete(member)
+    const missing = new Set<string>(Object.keys(addresses).map(memberOf))
+    for (const { member } of reports) missing.delete(member)
+    return { ...(missing.size > 0 && { missingMembers: [...missing].sort() }), ...this.#restarts(reports) }
+  }
+
+  /**
+   * The founders of a new cluster have lost nothing. A member that starts with an empty disk in an older one may replace
+   * another, whose counts are gone.
+   */
+  #restarts(reports: readonly MemberReport[]): Coverage {
+    const { state, status } = this.#context.replica
+    const restarted = reports.filter(
+      ({ countedMs, hasRestarted }) =>
+        countedMs !== undefined && (hasRestarted || status.clusterMs - countedMs >= WINDOW_MS),
+    )
+    if (restarted.length === 0 || state.listQuotas({ prefix: '', after: null, limit: 1 }).quotas.length === 0) return {}
+    const sinceMs = Math.max(...restarted.map(({ askedMs, countedMs }) => askedMs - countedMs!))
+    return {
+      restartedMembers: restarted.map(({ member }) => member).sort(),
+      // In whole seconds, so that the delays of a query rarely change it.
+      completeSince: new Date(Math.ceil(sinceMs / 1_000) * 1_000).toISOString(),
     }
-    return members.size === 0 ? {} : { missingMembers: [...members].sort() }
   }
 
   #window(): ActivityWindow {
@@ -99,7 +125,8 @@ export class ClusterQuotaActivity {
   }
 
   async #collect(quotas: ActivityQuery, window = this.#window()): Promise<readonly MemberReport[]> {
-    const own = { member: this.#context.replica.status.memberId, ...reportQuotas(this.#context, window, quotas) }
+    const member = this.#context.replica.status.memberId
+    const own = { member, askedMs: window.nowMs, ...reportQuotas(this.#context, window, quotas) }
     return [own, ...(await this.#ask({ ...window, quotas }))]
   }
 
@@ -115,13 +142,26 @@ export class ClusterQuotaActivity {
     this.#pending++
     const turn = this.#tails.length < IN_FLIGHT_MAX ? Promise.resolve() : this.#tails.shift()!
     const reports = turn
-      .then(() => this.#askPeers(window))
-      .then((answers) => answers.flatMap(({ member, quotas }) => (quotas === undefined ? [] : [{ member, ...quotas }])))
+      .then(async () => {
+        const askedMs = this.#context.clock.wallMs()
+        const answers = await this.#askPeers(window)
+        return answers.flatMap(({ member, quotas }) => (quotas === undefined ? [] : [{ member, askedMs, ...quotas }]))
+      })
       .finally(() => this.#pending--)
     this.#tails.push(reports.catch(() => {}))
     this.#cache.set(id, reports)
     return reports
   }
+}
+
+/** The plan that each key's latest denied take named, at any member. */
+function deniedPlansOf(reports: readonly MemberReport[]): Map<string, string | null> {
+  const denials = reports.flatMap(({ keys, askedMs }) =>
+    keys!.flatMap(([key, , , , agoMs, plan = null]) =>
+      agoMs === undefined ? [] : [{ key, plan, atMs: askedMs - agoMs }],
+    ),
+  )
+  return new Map(denials.sort((a, b) => a.atMs - b.atMs).map(({ key, plan }) => [key, plan]))
 }
 
 const quotaCounts = (reports: readonly ActivityReport[]) => sumRows(reports.flatMap(({ quotas }) => quotas))

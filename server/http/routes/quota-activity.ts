@@ -1,5 +1,5 @@
 /** Routes that show who is being throttled: a quota's recent takes, and its busiest or most denied keys. */
-import { checkName, checkQuotaKey, OP, ProtocolError } from '@leasehold/protocol'
+import { checkName, checkQuotaKey, OP, ProtocolError, planOf } from '@leasehold/protocol'
 import { NO_TAKES } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import type { ClusterQuotaActivity } from '../dispatch/quota-activity.js'
@@ -50,16 +50,24 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       // A denied key may be anywhere among the busy ones.
       const query = { name, limit: listsBusiest ? limit : Number.MAX_SAFE_INTEGER }
       const top = await readState(context, request, () => context.intake.quotas.top(query))
-      const { denials, ...totals } = await activity.keys(name, only)
+      const { denials, deniedPlans, ...totals } = await activity.keys(name, only)
       const rates = new Map(top.keys.map((row) => [row.key, row]))
       // A key that the sketch lacks requests no more than the error.
       const errorPerS = top.keys[0]?.errorPerS ?? 0
       const { state } = context.replica
+      const spec = state.quota(name)?.spec
+      const deniedPlanOf = (key: string) => {
+        const plan = deniedPlans.get(key)
+        // The plan may have been removed since, and no plan limits a key that is mapped to another quota.
+        const applies = plan && spec && planOf(spec, plan) && !spec.keys.some(([mapped]) => mapped === key)
+        return applies ? { deniedPlan: plan } : {}
+      }
       const keys = [...(listsBusiest ? rates : denials).keys()].slice(0, limit).map((key) => {
         const { denied, shadowDenied } = denials.get(key) ?? NO_TAKES
         const [plan, blockedMs] = [state.keyPlan(name, key), state.blockedMs(name, key)]
         const row = rates.get(key) ?? { key, ratePerS: errorPerS, errorPerS }
-        return { ...row, denied, shadowDenied, ...(plan !== null && { plan }), ...(blockedMs > 0 && { blockedMs }) }
+        const plans = { ...(plan !== null && { plan }), ...deniedPlanOf(key) }
+        return { ...row, denied, shadowDenied, ...plans, ...(blockedMs > 0 && { blockedMs }) }
       })
       return sendOk(request, reply, { keys, totalPerS: top.totalPerS, ...totals })
     },

@@ -123,12 +123,17 @@ export const TakeCounts = Type.Object(
       'Takes that named the quota, at all members. A denied take from several quotas counts only for the one that denied it',
   },
 )
-const MissingMembers = Type.Optional(
-  Type.Array(Type.String(), {
-    description:
-      'Members whose takes are not all counted: they did not report in time, or restarted in the last 5 minutes',
-  }),
-)
+const Members = (description: string) => Type.Optional(Type.Array(Type.String(), { description }))
+/** Each of these is absent if the counts are complete. */
+const coverage = {
+  missingMembers: Members('Members whose takes are not counted, because they did not report in time'),
+  restartedMembers: Members('Members that restarted or joined in the last 5 minutes, and have no earlier counts'),
+  completeSince: Type.Optional(
+    Type.String({
+      description: 'When the last of restartedMembers started, in ISO 8601. Earlier takes may be missing',
+    }),
+  ),
+}
 
 export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })
 export const Quota = Type.Object({
@@ -144,7 +149,7 @@ export const QuotaListQuery = Exact({
     Enum(['name', 'denied'], 'denied lists up to 100 quotas with recent denials, most denied first, with their takes'),
   ),
 })
-export const QuotaPage = Type.Object({ quotas: Type.Array(Quota), next: Next, missingMembers: MissingMembers })
+export const QuotaPage = Type.Object({ quotas: Type.Array(Quota), next: Next, ...coverage })
 export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
 const Cost = IntegerField(1, LIMITS.quotaTokensMax, 1, 'Tokens to take')
@@ -270,7 +275,7 @@ export const Usage = Type.Object({
 const Rates = (description: string) => Type.Array(Type.Number(), { description })
 export const QuotaActivity = Type.Object({
   takes: TakeCounts,
-  missingMembers: MissingMembers,
+  ...coverage,
   stepMs: Ms('The time that each value covers'),
   endAt: Type.String({ description: 'When the last step ended, in ISO 8601' }),
   series: Type.Object(
@@ -301,11 +306,14 @@ export const Top = Type.Object({
       denied: Denied,
       shadowDenied: ShadowDenied,
       plan: Type.Optional(Type.String({ description: 'The plan assigned to the key' })),
+      deniedPlan: Type.Optional(
+        Type.String({ description: "The plan that the key's latest denied take named. An assigned plan overrides it" }),
+      ),
       blockedMs: Type.Optional(BlockedMs),
     }),
   ),
   totalPerS: Rate('Tokens requested per second by all keys together'),
   takes: TakeCounts,
   deniedError: Count("The most by which a key's denials may be undercounted; 0 unless very many keys are denied"),
-  missingMembers: MissingMembers,
+  ...coverage,
 })

@@ -9,10 +9,24 @@ import { QUOTA_LIMITS as L } from '../limits.js'
 import { KeyHash } from '../top-keys/key-hash.js'
 import { WindowedCounts } from '../top-keys/windowed-counts.js'
 import { deniedItemOf } from './denied-item.js'
-import { type ActivityQuery, type ActivityReport, type CountRow, denialsIn, mostDeniedFirst } from './report.js'
+import {
+  type ActivityQuery,
+  type ActivityReport,
+  type CountRow,
+  denialsIn,
+  type KeyRow,
+  mostDeniedFirst,
+} from './report.js'
 import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
 
-const newKeyCounts = () => new WindowedCounts<string>(L.deniedKeyCounters, L.deniedKeysExactPerQuota, L.activityPeriods)
+interface Denial {
+  readonly atMs: number
+  /** The plan that the take named. */
+  readonly plan: string | null
+}
+
+const newKeyCounts = () =>
+  new WindowedCounts<string, Denial>(L.deniedKeyCounters, L.deniedKeysExactPerQuota, L.activityPeriods)
 
 export class QuotaActivity {
   readonly #hash: KeyHash
@@ -22,7 +36,8 @@ export class QuotaActivity {
   readonly #shadowDeniedKeys = newKeyCounts()
   #step = 0
   #stepEndMs = 0
-  #partialUntilMs = Number.NEGATIVE_INFINITY
+  #startedMs = Number.NEGATIVE_INFINITY
+  #hasRestarted = false
 
   /**
    * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created. All times
@@ -54,13 +69,13 @@ export class QuotaActivity {
 
   countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number, takes = 1): void {
     this.#advance(nowMs)
-    const { quota, key } = deniedItemOf(items)
+    const { quota, key, plan = null } = deniedItemOf(items)
     const counts = this.#countsOf(quota)
     counts.add(isShadow ? SHADOW_DENIED : DENIED, takes, this.#step)
     counts.lastDeniedStep = this.#step
     if (key === null) return
     const sketch = isShadow ? this.#shadowDeniedKeys : this.#deniedKeys
-    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes)
+    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes, { atMs: nowMs, plan })
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */
@@ -79,19 +94,22 @@ export class QuotaActivity {
     this.#countsOf(quota).add(SPENT, tokens, this.#step)
   }
 
-  /** Records that an earlier process of this member may have had counts. */
-  restarted(nowMs: number): void {
-    this.#partialUntilMs = nowMs + L.activitySeriesSteps * L.activityStepMs
+  /** Records when counting began, and whether an earlier process of this member may have had counts. */
+  start(nowMs: number, hasRestarted: boolean): void {
+    this.#startedMs = nowMs
+    this.#hasRestarted = hasRestarted
   }
 
   /** A series ends at the step boundary that is nearest to `endMs`. Counts always extend to the present. */
   report(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
     this.#advance(nowMs)
-    const report = this.#answer(query, endMs)
-    return nowMs < this.#partialUntilMs ? { ...report, isPartial: true } : report
+    const report = this.#answer(query, endMs, nowMs)
+    const countedMs = Math.floor(nowMs - this.#startedMs)
+    const isWhole = countedMs >= L.activitySeriesSteps * L.activityStepMs
+    return isWhole ? report : { ...report, countedMs, hasRestarted: this.#hasRestarted }
   }
 
-  #answer(query: ActivityQuery, endMs: number): ActivityReport {
+  #answer(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
     switch (query.kind) {
       case 'denied':
         return { quotas: this.#mostDenied(query.prefixes) }
@@ -100,7 +118,7 @@ export class QuotaActivity {
       case 'series':
         return { quotas: [this.#rowOf(query.quota)], series: this.#seriesOf(query.quota, endMs) }
       case 'keys':
-        return { quotas: [this.#rowOf(query.quota)], ...this.#keysOf(query.quota, query.key) }
+        return { quotas: [this.#rowOf(query.quota)], ...this.#keysOf(query.quota, query.key, nowMs) }
     }
   }
 
@@ -162,12 +180,17 @@ export class QuotaActivity {
     return { admitted: of(ADMITTED), denied: of(DENIED), shadowDenied: of(SHADOW_DENIED), spent: of(SPENT) }
   }
 
-  #keysOf(quota: string, only: string | null): Pick<ActivityReport, 'keys' | 'keyError'> {
+  #keysOf(quota: string, only: string | null, nowMs: number): Pick<ActivityReport, 'keys' | 'keyError'> {
     const id = this.#find(quota)?.id ?? ''
     const denied = this.#deniedKeys.read(id, this.#period)
     const shadow = this.#shadowDeniedKeys.read(id, this.#period)
     const names = only === null ? new Set([...denied.counts.keys(), ...shadow.counts.keys()]) : [only]
-    const rows = [...names].map((key): CountRow => [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0])
+    const rows = [...names].map((key): KeyRow => {
+      const row: CountRow = [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0]
+      const [real, inShadow] = [denied.latest.get(key), shadow.latest.get(key)]
+      const latest = real === undefined || (inShadow !== undefined && inShadow.atMs > real.atMs) ? inShadow : real
+      return latest === undefined ? row : [...row, Math.floor(nowMs - latest.atMs), latest.plan]
+    })
     const keys = fitReport(rows.sort(mostDeniedFirst))
     const unlisted = rows.slice(keys.length).reduce((max, row) => Math.max(max, denialsIn(row)), 0)
     // The sketches are shared by all quotas, but only denials that no key is known to have can be missing.
@@ -178,7 +201,7 @@ export class QuotaActivity {
 }
 
 /** The first rows, as many as fit a report. */
-function fitReport(rows: readonly CountRow[]): readonly CountRow[] {
+function fitReport<Row>(rows: readonly Row[]): readonly Row[] {
   let bytes = 0
   const end = rows.findIndex((row, at) => {
     bytes += utf8Bytes(JSON.stringify(row)) + 1

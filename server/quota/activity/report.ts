@@ -20,12 +20,17 @@ export type ActivityQuery =
 /** The counts of one quota or key. */
 export type CountRow = readonly [name: string, admitted: number, denied: number, shadowDenied: number]
 
+/** The counts of one key. If it has denials, the age of the latest follows, and the plan that this take named. */
+export type KeyRow = readonly [...counts: CountRow, deniedAgoMs?: number, plan?: string | null]
+
 export interface ActivityReport {
   readonly quotas: readonly CountRow[]
-  /** The member has restarted within the last 5 minutes, and lost its earlier counts. */
-  readonly isPartial?: true
+  /** How long the member has been counting. Absent once that covers the whole window. */
+  readonly countedMs?: number
+  /** With `countedMs`: the member found quotas when it started, so an earlier process may have had counts. */
+  readonly hasRestarted?: boolean
   /** Admissions are not counted per key. */
-  readonly keys?: readonly CountRow[]
+  readonly keys?: readonly KeyRow[]
   /** The most by which the denials of any key, listed or not, are too low. */
   readonly keyError?: number
   /** Counts per step, oldest first. `spent` is in tokens. */
@@ -34,14 +39,13 @@ export interface ActivityReport {
 
 export const NO_TAKES: TakeCounts = { admitted: 0, denied: 0, shadowDenied: 0 }
 
-export const denialsIn = ([, , denied, shadowDenied]: CountRow): number => denied + shadowDenied
+export const denialsIn = ([, , denied, shadowDenied]: KeyRow): number => denied + shadowDenied
 
 /** Orders by real denials, then by those of shadow mode. */
-export const mostDeniedFirst = (a: CountRow, b: CountRow): number =>
-  b[2] - a[2] || b[3] - a[3] || (a[0] < b[0] ? -1 : 1)
+export const mostDeniedFirst = (a: KeyRow, b: KeyRow): number => b[2] - a[2] || b[3] - a[3] || (a[0] < b[0] ? -1 : 1)
 
 /** Adds up the rows that have the same name. The result is ordered by `mostDeniedFirst`. */
-export function sumRows(rows: readonly CountRow[]): Map<string, TakeCounts> {
+export function sumRows(rows: readonly KeyRow[]): Map<string, TakeCounts> {
   const sums = new Map<string, CountRow>()
   for (const [name, admitted, denied, shadowDenied] of rows) {
     const [, a, d, s] = sums.get(name) ?? [name, 0, 0, 0]

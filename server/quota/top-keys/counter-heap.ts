@@ -4,6 +4,8 @@
  * that fit the CPU cache, and `add` never allocates.
  */
 export interface Counter<Group> {
+  /** From 0 up. It stays the same until another key replaces this one. */
+  readonly id: number
   readonly group: Group
   readonly key: string
   readonly weight: number
@@ -44,8 +46,11 @@ export class CounterHeap<Group> {
     return this.#weights[0]!
   }
 
-  /** A new key replaces the smallest counter and inherits its weight. `hash` is an int32 hash of group and key. */
-  add(group: Group, key: string, hash: number, weight: number): void {
+  /**
+   * A new key replaces the smallest counter and inherits its weight. `hash` is an int32 hash of group and key. Returns
+   * the counter's ID.
+   */
+  add(group: Group, key: string, hash: number, weight: number): number {
     let id = this.#heads[hash >>> this.#shift]!
     while (id !== NONE) {
       if (this.#hashes[id] === hash && this.#groups[id] === group && this.#keys[id] === key) break
@@ -55,13 +60,14 @@ export class CounterHeap<Group> {
     const position = this.#positions[id]!
     this.#weights[position]! += weight
     this.#siftDown(position)
+    return id
   }
 
   /** The counters in use, heaviest first. */
   sorted(): Counter<Group>[] {
     const all: Counter<Group>[] = []
     this.#groups.forEach((group, id) => {
-      if (group !== null) all.push({ group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
+      if (group !== null) all.push({ id, group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
     })
     return all.sort((one, other) => other.weight - one.weight)
   }
@@ -70,7 +76,7 @@ export class CounterHeap<Group> {
   ofGroup(group: Group): Counter<Group>[] {
     const found: Counter<Group>[] = []
     for (let id = this.#groups.indexOf(group); id >= 0; id = this.#groups.indexOf(group, id + 1))
-      found.push({ group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
+      found.push({ id, group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
     return found
   }
 

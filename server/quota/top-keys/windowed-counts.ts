@@ -2,28 +2,33 @@
  * Counts events per key over a sliding window of periods. In each period, the first keys of every group are counted
  * exactly, so a flood of keys in one group cannot hide those of another. All other keys share a Space-Saving sketch.
  * Its counts are exact while it has fewer keys than counters, and otherwise lower bounds with a known error.
+ * Each counter also keeps its latest event, so every key that has a count has one.
  */
 import { CounterHeap } from './counter-heap.js'
 
-export interface KeyCounts {
+export interface KeyCounts<Event> {
   readonly counts: ReadonlyMap<string, number>
+  /** The latest event of each key in `counts`. */
+  readonly latest: ReadonlyMap<string, Event>
   /** The most by which the count of any key, listed or not, is too low. */
   readonly error: number
 }
 
-interface Period<Group> {
-  readonly exact: Map<Group, Map<string, number>>
+interface Period<Group, Event> {
+  readonly exact: Map<Group, Map<string, { count: number; latest: Event }>>
   /** The number of keys in `exact`, over all groups. */
   exactKeys: number
   sketch: CounterHeap<Group> | null
+  /** The latest event of each counter in `sketch`, by its ID. */
+  readonly sketchEvents: Event[]
 }
 
-export class WindowedCounts<Group> {
+export class WindowedCounts<Group, Event> {
   readonly #counters: number
   readonly #exactPerGroup: number
   readonly #periodsKept: number
   /** By period number, in ascending order. A period without events has no entry. */
-  readonly #periods = new Map<number, Period<Group>>()
+  readonly #periods = new Map<number, Period<Group, Event>>()
 
   /** A period has up to `counters` exact counts, and as many counters in its sketch. */
   constructor(counters: number, exactPerGroup: number, periods: number) {
@@ -33,40 +38,47 @@ export class WindowedCounts<Group> {
   }
 
   /** `period` must never decrease. */
-  add(group: Group, key: string, hash: number, period: number, events: number): void {
+  add(group: Group, key: string, hash: number, period: number, events: number, latest: Event): void {
     const current = this.#periods.get(period) ?? this.#start(period)
     const exact = current.exact.get(group)
-    const count = exact?.get(key)
-    if (count !== undefined) exact!.set(key, count + events)
-    else if (current.exactKeys < this.#counters && (exact?.size ?? 0) < this.#exactPerGroup) {
-      current.exact.set(group, (exact ?? new Map()).set(key, events))
+    const counter = exact?.get(key)
+    if (counter !== undefined) {
+      counter.count += events
+      counter.latest = latest
+    } else if (current.exactKeys < this.#counters && (exact?.size ?? 0) < this.#exactPerGroup) {
+      current.exact.set(group, (exact ?? new Map()).set(key, { count: events, latest }))
       current.exactKeys++
     } else {
       current.sketch ??= new CounterHeap(this.#counters)
-      current.sketch.add(group, key, hash, events)
+      current.sketchEvents[current.sketch.add(group, key, hash, events)] = latest
     }
   }
 
   /** The keys of one group, in the window that ends with `period`. */
-  read(group: Group, period: number): KeyCounts {
+  read(group: Group, period: number): KeyCounts<Event> {
     this.#expire(period)
     const counts = new Map<string, number>()
-    const add = (key: string, count: number) => counts.set(key, (counts.get(key) ?? 0) + count)
+    const latest = new Map<string, Event>()
+    const add = (key: string, count: number, event: Event): void => {
+      counts.set(key, (counts.get(key) ?? 0) + count)
+      latest.set(key, event)
+    }
     let error = 0
-    for (const { exact, sketch } of this.#periods.values()) {
-      for (const [key, count] of exact.get(group) ?? []) add(key, count)
+    for (const { exact, sketch, sketchEvents } of this.#periods.values()) {
+      for (const [key, counter] of exact.get(group) ?? []) add(key, counter.count, counter.latest)
       if (sketch === null) continue
       // A counter may have inherited up to this much from the key that it replaced.
       const { minWeight } = sketch
       error += minWeight
-      for (const { key, weight } of sketch.ofGroup(group)) if (weight > minWeight) add(key, weight - minWeight)
+      for (const { id, key, weight } of sketch.ofGroup(group))
+        if (weight > minWeight) add(key, weight - minWeight, sketchEvents[id]!)
     }
-    return { counts, error }
+    return { counts, latest, error }
   }
 
-  #start(period: number): Period<Group> {
+  #start(period: number): Period<Group, Event> {
     this.#expire(period)
-    const started = { exact: new Map(), exactKeys: 0, sketch: null }
+    const started = { exact: new Map(), exactKeys: 0, sketch: null, sketchEvents: [] }
     this.#periods.set(period, started)
     return started
   }

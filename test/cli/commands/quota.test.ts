@@ -330,9 +330,22 @@ t.test('quota list, top and get show recent denials', async (t) => {
   const take = { mode: TAKE.all, items: [{ quota: 'api', key: 'acme', cost: 1 }] }
   for (const code of [OK, ERRORS.QUOTA_EXCEEDED.wire, ERRORS.QUOTA_EXCEEDED.wire])
     service.activity.countReply(take, code, [], realClock.monotonicMs())
-  t.match((await text('top', 'api', '--order', 'denied')).out, /\n0\.0 +0\.0 +2 +0 +acme\n$/)
+  t.match((await text('top', 'api', '--order', 'denied')).out, /\n0\.0 +0\.0 +2 +0 +- +acme\n$/)
   t.match((await text('list', '--order', 'denied')).out, /^NAME +DENIED +WOULD-DENY +ADMITTED.*\napi +2 +0 +1 /)
   t.match((await text('get', 'api')).out, /\ntakes +1 admitted and 2 denied in the last 5 minutes\n$/)
+})
+
+t.test('quota list, top and get say since when counts are complete', async (t) => {
+  const { text, json, service, replica } = await setup(t)
+  replica.state.quotas.set('api', { name: 'api', version: 1, spec: KEYED, available: 0, outstanding: 0 })
+  service.activity.start(realClock.monotonicMs(), true)
+  const { memberId } = replica.status
+  t.strictSame((await json('top', 'api')).body.restartedMembers, [memberId])
+  const errOf = async (...args: string[]) => (await text(...args)).err.replaceAll(/20\d\d-\S+:\d\dZ/g, 'TIME')
+  const warning = `counts before TIME are incomplete, because ${memberId} restarted or joined\n`
+  t.equal(await errOf('get', 'api'), warning)
+  t.equal(await errOf('list', '--order', 'denied'), `no quota has denied a take since TIME\n${warning}`)
+  t.equal((await errOf('top', 'api')).replace(/^all keys.*\n/, ''), warning)
 })
 
 t.test('quota top escapes keys that a terminal would interpret', async (t) => {
@@ -346,12 +359,12 @@ t.test('quota top escapes keys that a terminal would interpret', async (t) => {
   t.match(await text('top', 'api'), {
     code: 0,
     out: [
-      'RATE/S  ERROR/S  DENIED  WOULD-DENY  KEY',
-      '40.0    0.3      0       0           203.0.113.7',
-      '39.0    0.3      0       0           日本',
-      '38.0    0.3      0       0           "a b"',
-      '37.0    0.3      0       0           "\\u001b[2J"',
-      '36.0    0.3      0       0           "\\u{202e}gnp"\n',
+      'RATE/S  MARGIN  DENIED  WOULD-DENY  PLAN  KEY',
+      '40.0    0.3     0       0           -     203.0.113.7',
+      '39.0    0.3     0       0           -     日本',
+      '38.0    0.3     0       0           -     "a b"',
+      '37.0    0.3     0       0           -     "\\u001b[2J"',
+      '36.0    0.3     0       0           -     "\\u{202e}gnp"\n',
     ].join('\n'),
     err: 'all keys together: 200.0/s; 0 admitted and 0 denied in the last 5 minutes\n',
   })

@@ -1,6 +1,6 @@
 /** User-supplied text cannot inject control characters or lines into the output, and no flag is dropped silently. */
 import { withoutSecrets } from '@leasehold/protocol'
-import { printableOutput } from '#server/cli/io/output.js'
+import { keyText, printableOutput } from '#server/cli/io/output.js'
 import { prettyLogLine } from '#server/cli/process/pretty-log.js'
 import t from '#tap'
 import { AccessFixture, QUOTA } from '../../access/fixture.js'
@@ -55,4 +55,14 @@ t.test('a single-valued flag given twice takes the last value, with a warning', 
   })
   t.match(await world.cli('quota get q --json --json=false'), { code: 0, err: /--json takes one value/ })
   t.match(await world.cli('quota get q --json --json'), { code: 0, err: /^$/ })
+})
+
+t.test('a key is printed as it is typed, except for characters that cannot be seen', async (t) => {
+  for (const key of ['Müller/1', 'Mu\u0308ller', 'हिन्दी', '日本', '😀']) {
+    t.equal(keyText(key), key)
+    t.equal(keyText(`py ${key}`), `"py ${key}"`)
+  }
+  for (const hex of ['7f', '85', 'a0', 'ad', '200b', '200d', '2028', '202e', '2066', '2800', '3164', 'fe0f', 'e0041'])
+    t.equal(keyText(`ü${String.fromCodePoint(Number.parseInt(hex, 16))}`), `"ü\\u{${hex}}"`)
+  t.strictSame(['', 'ü\n', '\u0308a', 'a \u0308'].map(keyText), ['""', '"ü\\n"', '"\\u{308}a"', '"a \\u{308}"'])
 })

@@ -61,7 +61,9 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
 
   const { key } = await fixture.createKey([{ prefix: 'search/', verbs: ['quota:read'] }])
   const read = (resource: string) => fixture.http('GET', resource, undefined, { authorization: `Bearer ${key}` })
-  t.strictSame(await (await read('quotas?order=denied')).json(), { quotas: [], next: null }, 'roles hide the quota')
+  // Another scenario may have restarted a member, which adds fields.
+  const { quotas, next } = (await (await read('quotas?order=denied')).json()) as Record<string, unknown>
+  t.strictSame({ quotas, next }, { quotas: [], next: null }, 'roles hide the quota')
   for (const resource of [
     '?order=denied&prefix=checkout/',
     '/checkout%2Fapi/activity',

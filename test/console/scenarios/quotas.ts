@@ -1,7 +1,7 @@
 /** The quotas view: the tree, a shared quota, a per-key quota, and their actions. */
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, MEMBERS, pollNow } from '../fixture.js'
 
 const HOSTILE = `<img src=x onerror=alert(1)><script>alert(1)</script> שלום/?#%&+`
 const LONGEST = 'k'.repeat(255)
@@ -96,8 +96,8 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await fixture.audit(t, page)
 
   await page.getByRole('button', { name: 'Pause qk/api' }).click()
-  t.strictSame(await page.locator('option').allTextContents(), ['1 min', '5 min', '1 h', '1 d', '7 d'])
-  t.equal(await page.locator('select').inputValue(), '300000')
+  t.strictSame(await page.locator('dialog option').allTextContents(), ['1 min', '5 min', '1 h', '1 d', '7 d'])
+  t.equal(await page.locator('dialog select').inputValue(), '300000')
   await page.getByRole('dialog').getByRole('textbox').fill('qk/api')
   await page.keyboard.press('Enter')
   await row(page, 'Busiest keys', 'paying').getByText('Paused').waitFor()
@@ -119,6 +119,47 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await page.getByRole('dialog').waitFor({ state: 'detached' })
   t.equal(await page.locator('main:focus, main :focus').count(), 1, 'the focus outlives the button')
   t.equal((await client.getKey('qk/api', LONGEST)).blockedMs, 0)
+}
+
+export async function planNamedByTakes(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const plans = { trial: perDay(2), pro: perDay(900) }
+  await fixture.client.setQuota('qn/api', { ...perDay(50), perKey: true, plans })
+  for (let at = 0; at < 3; at++) await fixture.http('POST', 'quotas/qn%2Fapi/take', { key: 'tiny', plan: 'trial' })
+  const page = await fixture.open('#/quotas?name=qn%2Fapi&key=tiny')
+  await row(page, 'Most denied keys', 'tiny').getByText('2/day trial, named by its last denied take').waitFor()
+  const lookup = card(page, 'Look up a key')
+  const select = lookup.getByRole('combobox', { name: 'Show under plan' })
+  await lookup.getByText(/^0 of 2$/).waitFor()
+  await lookup.getByText('Its last denied take named trial.').waitFor()
+  t.equal(await select.inputValue(), 'trial')
+  await fixture.audit(t, page)
+  await select.selectOption('pro')
+  await lookup.getByText(/ of 900$/).waitFor()
+  await select.selectOption('Default')
+  await lookup.getByText(/ of 50$/).waitFor()
+  await lookup.getByRole('searchbox').fill('other')
+  await lookup.getByText('The default limit is assumed.').waitFor()
+  await fixture.client.deleteQuota('qn/api')
+}
+
+export async function countsAfterRestart(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const { client, cluster } = fixture
+  await client.setQuota('qr/api', { ...perDay(1), perKey: true })
+  await fetch(`${cluster.url('n3')}/v1/quotas/qr%2Fapi`, { headers: cluster.headers })
+  await cluster.kill('n3')
+  cluster.start('n3')
+  await cluster.settled(...MEMBERS)
+  const page = await fixture.open('#/quotas?name=qr%2Fapi')
+  await page.getByText(/^Counts before .* are incomplete, because .*n3 restarted or joined/).waitFor()
+  await card(page, 'Most denied keys')
+    .getByText(/incomplete before/)
+    .waitFor()
+  await page.evaluate('location.hash = "#/quotas?prefix=qr/"')
+  await card(page, 'Throttling')
+    .getByText(/^No denials since /)
+    .waitFor()
+  await fixture.audit(t, page)
+  await client.deleteQuota('qr/api')
 }
 
 export async function allowances(t: Test, fixture: ConsoleFixture): Promise<void> {

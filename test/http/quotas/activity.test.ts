@@ -12,6 +12,7 @@ const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000 }
 
 const cluster = await startCluster(3)
 const apps: App[] = []
+const services: ReturnType<typeof createQuotas>[] = []
 /** The index of a member that ignores the question about takes, as 0.3.0 does. */
 let older = -1
 let [delayMs, asking, askingMax] = [0, 0, 0]
@@ -25,7 +26,8 @@ for (const [at, { replica, clock }] of cluster.members.entries()) {
       other === at ? [] : [app.activity({ ...window, ...(quotas && other !== older && { quotas }) })],
     )
   }
-  apps.push(await createHttp({ ...ports, quotas: createQuotas(ports), askPeers, info: { version: '0' } }))
+  services.push(createQuotas(ports))
+  apps.push(await createHttp({ ...ports, quotas: services[at]!, askPeers, info: { version: '0' } }))
 }
 const checkResponse = createChecker((await cluster.until(apps[0]!.inject('/openapi.json'))).json())
 let requests = 0
@@ -180,6 +182,76 @@ t.test('reads beyond the limit of concurrent queries still cover all members', a
   const missing = (await cluster.until(Promise.all(reads))).map((response) => response.json().missingMembers)
   delayMs = 0
   t.strictSame([[...new Set(missing)], askingMax], [[undefined], 16])
+})
+
+t.test('a key has the plan that its latest denied take named at any member, while that plan exists', async (t) => {
+  const spec = { ...perDay(1), perKey: true }
+  await create({ h: { ...spec, plans: { trial: perDay(1), free: perDay(1), pro: perDay(9) } } })
+  const plansAfter = async (at: number, status: number, plan?: string) => {
+    t.equal((await api('POST', '/h/take', { key: 'k', plan }, at)).status, status)
+    await cluster.advance(1_000)
+    const tops = []
+    for (const member of [0, 1, 2]) tops.push((await api('GET', '/h/top?key=k', undefined, member)).body.keys[0])
+    return [...new Set(tops.map(({ deniedPlan }) => deniedPlan))]
+  }
+  t.strictSame(await plansAfter(0, 200, 'trial'), [undefined], 'an admission names none')
+  t.strictSame(await plansAfter(2, 429, 'trial'), ['trial'])
+  t.strictSame(await plansAfter(1, 429, 'free'), ['free'])
+  t.strictSame(await plansAfter(0, 429), [undefined], 'the latest named none')
+  t.strictSame(await plansAfter(1, 429, 'trial'), ['trial'])
+  for (const order of ['denied', 'requested']) {
+    const [{ plan, deniedPlan }] = (await api('GET', `/h/top?order=${order}`)).body.keys
+    t.strictSame([plan, deniedPlan], [undefined, 'trial'], 'it is not reported as assigned')
+  }
+  await create({ h: { ...spec, plans: {} } })
+  t.equal((await api('GET', '/h/top?key=k')).body.keys[0].deniedPlan, undefined)
+})
+
+t.test('counts survive a change of the leader', async (t) => {
+  await create({ i: { ...perDay(2), perKey: true }, i2: perDay(2) })
+  const takeBoth = async () => {
+    await take(3, 'i', { key: 'k' })
+    await take(3, 'i2')
+    await cluster.advance(1_000)
+  }
+  await takeBoth()
+  const [next] = cluster.followers
+  cluster.leader.replica.transferLeadership(next.name)
+  await cluster.advance(1_000)
+  await cluster.ready()
+  t.equal(cluster.leader.name, next.name)
+  await takeBoth()
+  for (const at of [0, 1, 2]) for (const quota of ['i', 'i2']) t.strictSame(await takesOf(quota, at), [2, 4, 0])
+  t.strictSame(await keysOf('i'), [['k', 4, 0]])
+})
+
+t.test('for 5 minutes after a restart, every read says since when its counts are complete', async (t) => {
+  const start = async (at: number, hasRestarted: boolean) => {
+    const { clock } = cluster.members[at]!
+    await cluster.advance(1_500 - (clock.wallMs() % 1_000))
+    services[at]!.activity.start(clock.monotonicMs(), hasRestarted)
+    const since = new Date(clock.wallMs() + 500).toISOString()
+    await cluster.advance(1_000)
+    return since
+  }
+  const assertCoverage = async (members?: number[], since?: string) => {
+    const ids = members?.map((at) => cluster.members[at]!.replica.status.memberId)
+    for (const path of ['?order=denied', '/a/top', '/a/activity']) {
+      const { missingMembers, restartedMembers, completeSince } = (await api('GET', path)).body
+      t.strictSame([missingMembers, restartedMembers, completeSince], [undefined, ids, since], path)
+    }
+  }
+  await start(0, false)
+  await assertCoverage()
+  const first = await start(1, true)
+  await assertCoverage([1], first)
+  const second = await start(2, true)
+  await assertCoverage([1, 2], second)
+  await cluster.advance(300_000)
+  await assertCoverage()
+  // A write brings cluster time up to date, as the join of a member does.
+  await create({ j: perDay(1) })
+  await assertCoverage([0], await start(0, false))
 })
 
 t.test('invalid queries are rejected', async (t) => {

@@ -7,6 +7,7 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { type CliError, type Command, command, type Io } from '../../framework/command.js'
 import { formatDuration, jsonLine, keyText } from '../../io/output.js'
 import { explainOlderServer } from './allowances.js'
+import { findDeniedPlan, tryGet } from './denied-plan.js'
 import { balanceText, keyPath, limitsTable } from './format.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
@@ -42,6 +43,20 @@ function planNote(assigned: string | null, selected: string | undefined): string
   return ` under its plan ${assigned}${(selected ?? assigned) === assigned ? '' : `, which overrides ${selected}`}`
 }
 
+/**
+ * Reads a key under the plan that its last denied take named. Returns null if there is none, after a warning if the
+ * default limit may then be the wrong one.
+ */
+async function readUnderDeniedPlan(http: HttpClient, name: string, key: string, io: Io) {
+  const found = await findDeniedPlan(http, name, key)
+  if (found === null) return null
+  const { plan } = found
+  const body = plan && (await tryGet<Body<'KeyState'>>(http, keyPath(name, key, `?${new URLSearchParams({ plan })}`)))
+  if (body) return { body, note: ` under plan ${plan}, which its last denied take named` }
+  io.err('assuming the default limit; if takes of this key name a plan, use "quota key" with --under-plan\n')
+  return null
+}
+
 const key = command({
   name: 'quota key',
   summary: "show a key's remaining tokens, or assign it a plan or an anchor",
@@ -72,6 +87,7 @@ const key = command({
       '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
     }),
   notes: [
+    'A key without an assigned plan is shown under the plan that its last denied take named, except with --json.',
     'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
@@ -90,14 +106,21 @@ const key = command({
     })
     if (response === null) return io.err(`changed ${keyText(key)}; showing it needs the permission quota:read\n`)
     if (settings.json) return io.out(jsonLine(response))
-    const { body } = response
+    const hasPlan = (response.body.plan ?? selected) !== undefined
+    const denied = hasPlan ? null : await readUnderDeniedPlan(http, name, key, io)
+    const { body, note } = denied ?? { body: response.body, note: planNote(response.body.plan, selected) }
     const anchorNote = body.anchor === undefined ? '' : `; anchor day ${body.anchor}`
-    io.out(`${keyStateText(body)}${planNote(body.plan, selected)}${anchorNote}\n${limitsTable(body.limits, io.color)}`)
+    io.out(`${keyStateText(body)}${note}${anchorNote}\n${limitsTable(body.limits, io.color)}`)
   },
 })
 
-function changedText(what: string, { remaining, limit, limits }: Body<'KeyChanged'>, io: Io): string {
-  return `${what}; ${remaining} of ${limit} left\n${limitsTable(limits, io.color)}`
+interface Shown {
+  readonly body: Body<'KeyChanged'> | Body<'KeyState'>
+  readonly note?: string
+}
+
+function changedText(what: string, { body: { remaining, limit, limits }, note = '' }: Shown, io: Io): string {
+  return `${what}; ${remaining} of ${limit} left${note}\n${limitsTable(limits, io.color)}`
 }
 
 const grant = command({
@@ -120,11 +143,14 @@ const grant = command({
     const { per, 'take-back': takesBack, 'under-plan': plan } = settings
     const tokens = Number(count)
     const body = { tokens: takesBack ? -tokens : tokens, per, plan }
-    const response = await connect(settings, io)
+    const http = connect(settings, io)
+    const response = await http
       .request<Body<'KeyChanged'>>(idempotent({ method: 'POST', path: keyPath(name, key, '/grant'), body }))
       .catch(explainOlderServer)
     const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
-    io.out(settings.json ? jsonLine(response) : changedText(what, response.body, io))
+    if (settings.json) return io.out(jsonLine(response))
+    const denied = plan === undefined ? await readUnderDeniedPlan(http, name, key, io) : null
+    io.out(changedText(what, denied ?? response, io))
   },
 })
 
@@ -139,8 +165,11 @@ const reset = command({
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const path = keyPath(name, key, '/reset')
-    const response = await connect(settings, io).request<Body<'KeyChanged'>>({ method: 'POST', path })
-    io.out(settings.json ? jsonLine(response) : changedText(`reset ${keyText(key)}`, response.body, io))
+    const http = connect(settings, io)
+    const response = await http.request<Body<'KeyChanged'>>({ method: 'POST', path })
+    if (settings.json) return io.out(jsonLine(response))
+    const denied = await readUnderDeniedPlan(http, name, key, io)
+    io.out(changedText(`reset ${keyText(key)}`, denied ?? response, io))
   },
 })
 

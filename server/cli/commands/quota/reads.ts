@@ -111,8 +111,9 @@ export const top = command({
     ...clientFlags,
   },
   notes: [
-    'RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.',
+    'RATE/S is the recent rate of requested tokens per second. It overestimates by at most MARGIN.',
     'DENIED counts takes in the last 5 minutes. WOULD-DENY counts those that only shadow mode admitted.',
+    "PLAN is the key's assigned plan, or else the one that its last denied take named.",
   ],
   async run({ settings, operands: [name = ''], io }) {
     const { limit, order, key } = settings
@@ -127,9 +128,10 @@ export const top = command({
       formatRate(row.errorPerS),
       String(row.denied ?? '-'),
       String(row.shadowDenied ?? '-'),
+      row.plan ?? row.deniedPlan ?? '-',
       keyText(row.key),
     ])
-    io.out(table(['RATE/S', 'ERROR/S', 'DENIED', 'WOULD-DENY', 'KEY'], rows, io.color))
+    io.out(table(['RATE/S', 'MARGIN', 'DENIED', 'WOULD-DENY', 'PLAN', 'KEY'], rows, io.color))
     io.err(`all keys together: ${formatRate(totalPerS)}/s${takes === undefined ? '' : `; ${takesText(takes)}`}\n`)
     if (deniedError > 0) io.err(`so many keys are denied that each count may be up to ${deniedError} too low\n`)
     warnOfMissing(response.body, io)

@@ -2,7 +2,7 @@
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { CliError, type Io } from '../../framework/command.js'
-import { jsonLine, table } from '../../io/output.js'
+import { formatTime, jsonLine, table } from '../../io/output.js'
 import { kindText, limitText, quotaPath } from './format.js'
 
 export function takesText({ admitted, denied, shadowDenied }: Body<'TakeCounts'>): string {
@@ -10,9 +10,13 @@ export function takesText({ admitted, denied, shadowDenied }: Body<'TakeCounts'>
   return `${admitted} admitted${shadow} and ${denied} denied in the last 5 minutes`
 }
 
-export function warnOfMissing({ missingMembers }: { readonly missingMembers?: readonly string[] }, io: Io): void {
-  if (missingMembers !== undefined)
-    io.err(`takes at ${missingMembers.join(', ')} may be missing, because of a recent restart or no report\n`)
+type Coverage = Pick<Body<'Top'>, 'missingMembers' | 'restartedMembers' | 'completeSince'>
+
+export function warnOfMissing({ missingMembers, restartedMembers = [], completeSince }: Coverage, io: Io): void {
+  if (missingMembers !== undefined) io.err(`takes at ${missingMembers.join(', ')} are not counted: no report arrived\n`)
+  if (completeSince === undefined) return
+  const since = formatTime(Date.parse(completeSince))
+  io.err(`counts before ${since} are incomplete, because ${restartedMembers.join(', ')} restarted or joined\n`)
 }
 
 /** Null if the server is too old to count takes. */
@@ -41,7 +45,10 @@ export async function listDenied(
     const { denied, shadowDenied, admitted } = quota.takes!
     return [quota.name, ...[denied, shadowDenied, admitted].map(String), limitText(quota), kindText(quota)]
   })
-  if (rows.length === 0) io.err('no quota has denied a take in the last 5 minutes\n')
+  const { completeSince } = response.body
+  const period =
+    completeSince === undefined ? 'in the last 5 minutes' : `since ${formatTime(Date.parse(completeSince))}`
+  if (rows.length === 0) io.err(`no quota has denied a take ${period}\n`)
   else await io.out(table(['NAME', 'DENIED', 'WOULD-DENY', 'ADMITTED', 'LIMIT', 'KIND'], rows, io.color))
   warnOfMissing(response.body, io)
 }
