@@ -13,7 +13,8 @@ const KEYS_MAX = 64
 export class KeyDenials {
   readonly #deps: KeyQueueDeps
   readonly #quota: string
-  readonly #counts = new Map<string, number>()
+  /** `plan` is that of the latest take. Members show the key under it. */
+  readonly #counts = new Map<string, { denied: number; plan: string | undefined }>()
   readonly #alarm = new Alarm((nowMs) => this.#report(nowMs))
 
   constructor(deps: KeyQueueDeps, quota: string) {
@@ -21,11 +22,12 @@ export class KeyDenials {
     this.#quota = quota
   }
 
-  count(key: string): void {
+  count(key: string, plan: string | undefined): void {
     const { clocks, wheel } = this.#deps
     if (this.#counts.size === 0) wheel.set(this.#alarm, clocks.monotonicMs() + REPORT_MS)
-    const count = this.#counts.get(key) ?? 0
-    if (count > 0 || this.#counts.size < KEYS_MAX) this.#counts.set(key, Math.min(count + 1, LIMITS.quotaTokensMax))
+    const count = this.#counts.get(key)?.denied ?? 0
+    if (count > 0 || this.#counts.size < KEYS_MAX)
+      this.#counts.set(key, { denied: Math.min(count + 1, LIMITS.quotaTokensMax), plan })
   }
 
   close(): void {
@@ -36,8 +38,8 @@ export class KeyDenials {
   #report(nowMs: number): void {
     const { calls, connections } = this.#deps
     const isCounted = () => connections.revision >= TAKE_COUNTS_REVISION
-    for (const [key, denied] of connections.open && isCounted() ? this.#counts : []) {
-      const take = { mode: TAKE.peek, items: [takeItem(this.#quota, 1, key)] }
+    for (const [key, { denied, plan }] of connections.open && isCounted() ? this.#counts : []) {
+      const take = { mode: TAKE.peek, items: [takeItem(this.#quota, 1, key, plan)] }
       const fields = () => encodeRequest(QUOTA_OPS.take, { take, ...(isCounted() && { denied }) })
       const ignore = () => {}
       const call = new CallbackCall({ op: OP.take, keepAlive: false, fields, answered: ignore, failed: ignore })

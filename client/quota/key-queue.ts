@@ -45,7 +45,7 @@ export interface KeyCost {
 /** The part of KeyQueues that a queue uses. */
 export interface KeyQueueOwner {
   readonly quota: string
-  readonly denials: { count(key: string): void }
+  readonly denials: { count(key: string, plan: string | undefined): void }
   /** The longest time between polls, because a key may be unblocked, refunded or reset at any moment. */
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
@@ -145,7 +145,7 @@ export class KeyQueue {
         sinceMs,
         criticality: criticality ?? null,
         done: leaving((admission: Admission) => {
-          if (!admission.admitted && take !== this.#asked) this.#owner.denials.count(this.key)
+          if (!admission.admitted && take !== this.#asked) this.#owner.denials.count(this.key, cost.plan)
           resolve(admission)
         }),
         defer: leaving((nowMs: number) => {

@@ -197,3 +197,14 @@ t.test('takes of a key that are rejected on one reply all count', async (t) => {
   await fleet.run(6_000)
   t.strictSame(countsOf(fleet), [1, 9, 0])
 })
+
+t.test("the denials that a client reports keep the key's plan", async (t) => {
+  const fleet = await Fleet.of(1)
+  const limit = { bandwidths: [{ tokens: 1, perMs: 86_400_000 }] }
+  await fleet.set('q', { ...limit, perKey: true, plans: { trial: limit } })
+  const quota = fleet.client().quota('q')
+  const take = () => quota.take(1, { key: 'k', plan: 'trial', timeout: 500 })
+  await fleet.until(Promise.allSettled(Array.from({ length: 10 }, take)))
+  await fleet.run(6_000)
+  t.strictSame([countsOf(fleet), fleet.deniedPlansOf('q', 'k')], [[1, 9, 0], ['trial']])
+})

@@ -135,6 +135,12 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
     return sumRows(rows).get(quota)!
   }
 
+  /** The plan that each member has for the latest denial of a key. */
+  deniedPlansOf(quota: string, key: string): (string | null | undefined)[] {
+    const query = { kind: 'keys', quota, key } as const
+    return this.#intakes.map(({ quotas, clock }) => quotas.activity.report(query, 0, clock.monotonicMs()).keys![0]![5])
+  }
+
   run(ms: number): Promise<void> {
     return this.cluster.advance(ms)
   }
