@@ -34,6 +34,9 @@ export class QuotaActivity {
   readonly #quotas = new Map<string, StepCounts>()
   readonly #deniedKeys = newKeyCounts()
   readonly #shadowDeniedKeys = newKeyCounts()
+  /** The takes of one frame have the same time and usually the same quota and plan, so they share these. */
+  #recent: { readonly quota: string; readonly atMs: number; readonly counts: StepCounts } | null = null
+  #denial: Denial = { atMs: 0, plan: null }
   #step = 0
   #stepEndMs = 0
   #startedMs = Number.NEGATIVE_INFINITY
@@ -59,30 +62,28 @@ export class QuotaActivity {
     if (denied) this.countDenial(items, false, nowMs, denied)
     if (mode === TAKE.peek) return
     if (code !== OK && retriesWithinMs !== undefined && EXCEEDED.decode(fields).retryAfterMs < retriesWithinMs) return
-    this.#advance(nowMs)
     if (code === OK && mode !== TAKE.check)
-      for (let at = 0; at < items.length; at++) this.#countsOf(items[at]!.quota).add(ADMITTED, 1, this.#step)
+      for (let at = 0; at < items.length; at++) this.#countsAt(items[at]!.quota, nowMs).add(ADMITTED, 1, this.#step)
     // `how` is the only string of an admission.
     if (code === OK && (mode === TAKE.check || !fields.includes('shadow'))) return
     this.countDenial(items, code === OK, nowMs)
   }
 
   countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number, takes = 1): void {
-    this.#advance(nowMs)
     const { quota, key, plan = null } = deniedItemOf(items)
-    const counts = this.#countsOf(quota)
+    const counts = this.#countsAt(quota, nowMs)
     counts.add(isShadow ? SHADOW_DENIED : DENIED, takes, this.#step)
     counts.lastDeniedStep = this.#step
     if (key === null) return
     const sketch = isShadow ? this.#shadowDeniedKeys : this.#deniedKeys
-    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes, { atMs: nowMs, plan })
+    if (this.#denial.atMs !== nowMs || this.#denial.plan !== plan) this.#denial = { atMs: nowMs, plan }
+    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes, this.#denial)
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */
   countReported({ quota, admitted = 0, denied = 0, shadowDenied = 0 }: DrawRequest, nowMs: number): void {
     if (admitted + denied + shadowDenied === 0) return
-    this.#advance(nowMs)
-    const counts = this.#countsOf(quota)
+    const counts = this.#countsAt(quota, nowMs)
     counts.add(ADMITTED, admitted, this.#step)
     counts.add(DENIED, denied, this.#step)
     counts.add(SHADOW_DENIED, shadowDenied, this.#step)
@@ -90,8 +91,7 @@ export class QuotaActivity {
   }
 
   countSpent(quota: string, tokens: number, nowMs: number): void {
-    this.#advance(nowMs)
-    this.#countsOf(quota).add(SPENT, tokens, this.#step)
+    this.#countsAt(quota, nowMs).add(SPENT, tokens, this.#step)
   }
 
   /** Records when counting began, and whether an earlier process of this member may have had counts. */
@@ -144,7 +144,18 @@ export class QuotaActivity {
     const counts = this.#quotas.get(quota)
     if (counts === undefined || counts.made === this.#madeOf(quota)) return counts
     this.#quotas.delete(quota)
+    this.#recent = null
     return undefined
+  }
+
+  /** Advances to `nowMs`, and returns the quota's counts. */
+  #countsAt(quota: string, nowMs: number): StepCounts {
+    const recent = this.#recent
+    if (recent?.atMs === nowMs && recent.quota === quota) return recent.counts
+    this.#advance(nowMs)
+    const counts = this.#countsOf(quota)
+    this.#recent = { quota, atMs: nowMs, counts }
+    return counts
   }
 
   #countsOf(quota: string): StepCounts {
