@@ -28,8 +28,11 @@ export class ApiError extends Error {
 }
 
 /** During a rolling upgrade, a load balancer may send the next request to a member that understands it. */
-export const olderMemberError = (status: number): ApiError =>
+const olderMemberError = (status: number): ApiError =>
   new ApiError('OLDER_MEMBER', status, 'the request reached a member that runs an older version', false)
+
+/** The routes that the previous release lacks. If another one is not found, a proxy has changed its path. */
+const NEW_ROUTE = /^(?:cluster\/history|quotas\/[^/]+\/activity)(?:\?|$)/
 
 export interface RequestOptions {
   readonly body?: object
@@ -86,6 +89,7 @@ export async function request<T>(method: string, resource: string, options: Requ
     clearTimeout(timer)
     signal?.removeEventListener('abort', abort)
   }
+  if (result?.code === 'ROUTE_NOT_FOUND' && NEW_ROUTE.test(resource)) throw olderMemberError(status)
   if (result?.code === 'ROUTE_NOT_FOUND') throw new ApiError(result.code, status, explainNoRoute(resource), false)
   if (status === 400 && String(result?.detail).startsWith('unknown query parameter')) throw olderMemberError(status)
   if (typeof result?.code === 'string')

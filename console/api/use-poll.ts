@@ -1,6 +1,6 @@
 /** Keeps a view's data current by polling. A hidden tab sends nothing, and each poll has one request in flight at most. */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { ApiError, get, olderMemberError } from './request.js'
+import { ApiError, get } from './request.js'
 
 /** A view sends up to three requests per poll, and a hundred tabs must stay cheap for one member. */
 const INTERVAL_MS = 3_000
@@ -79,7 +79,6 @@ async function attempt<T>(
     return { data: await load(signal), error: undefined, requestedAt }
   } catch (thrown) {
     const error = thrown instanceof ApiError ? thrown : new ApiError('INTERNAL', 0, String(thrown), false)
-    if (error.code === 'ROUTE_NOT_FOUND' && last.data !== undefined) return { ...last, error: olderMemberError(404) }
     return error.isTemporary ? { ...last, error } : { ...LOADING, error }
   }
 }
