@@ -1,5 +1,6 @@
 /** The incident "What happened at 03:12?": a failover ten minutes ago, followed by thousands of lease events. */
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
@@ -31,6 +32,8 @@ async function stageFailover(t: Test): Promise<{ crashed: string; elected: strin
   }
 
   await expire('reports/daily')
+  // The link to an election starts at its whole second, which must not include that expiry.
+  await sleep(1_000)
   await cluster.kill(crashed)
   const { leader } = await cluster.until(survivors[0]!, ({ leader }) => leader !== null && leader !== crashed)
   await expire('billing/leader')

@@ -52,7 +52,9 @@ export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<
 export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<void> {
   const page = await fixture.open('#/overview', { role: 'read-only' })
   await card(page, 'Members').waitFor()
-  t.equal(await page.getByRole('main').getByRole('button').count(), 0, 'a read-only role has no action')
+  // Toggle buttons only choose what a panel shows.
+  const actions = page.getByRole('main').getByRole('button').and(page.locator(':not([aria-pressed])'))
+  t.equal(await actions.count(), 0, 'a read-only role has no action')
 
   for (const name of ['team%2Fjob', 'secret'])
     await fixture.api('PUT', `leases/overview%2F${name}`, { holder: 'host-1', ttlMs: 600_000 })
