@@ -16,7 +16,7 @@ export const CAPACITY = 4
 export const WEIGHT = {
   /** Runs in virtual time at the lowest priority, on the CPU time that other tests leave idle. */
   background: 0,
-  /** A group of quick tests, or a long test that mostly waits for npm. */
+  /** A group of quick tests. */
   light: 1,
   normal: 2,
   /** Asserts on real time, or saturates the machine. Only background jobs run beside it. */
@@ -26,9 +26,9 @@ export const WEIGHT = {
 /** Long tests by path prefix, in the order in which they start: the slowest first. The longest matching prefix applies. */
 const LONG: readonly (readonly [weight: number, ...prefixes: string[]])[] = [
   [WEIGHT.background, 'simulation/'],
-  [WEIGHT.normal, 'console/'],
-  [WEIGHT.light, 'install/installs', 'install/programs', 'repo/dockerfile'],
-  [WEIGHT.normal, 'tour/', 'kill/', 'cli/cluster/damage', 'deploy/kubernetes', 'python/', 'storage/', ''],
+  // These compile, which starves a test that runs beside them.
+  [WEIGHT.normal, 'install/installs', 'install/programs', 'repo/dockerfile'],
+  [WEIGHT.normal, 'console/', 'tour/', 'kill/', 'cli/cluster/damage', 'deploy/kubernetes', 'python/', 'storage/', ''],
   [
     WEIGHT.exclusive,
     'bench/',

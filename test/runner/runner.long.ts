@@ -39,10 +39,17 @@ t.test('jobs overlap as far as their weights allow', async (t) => {
   await schedule(plan(names.map((name) => `test/${name}.long.ts`)), async (job) => {
     const name = /(\w+)\.long/.exec(job.name)![1]!
     starts.push([...running.add(name)].join())
-    for (let turn = 0; turn < ({ raft: 20, console: 3 }[name] ?? 2); turn++) await setImmediate()
+    for (let turn = 0; turn < ({ raft: 30, installs: 1, programs: 3, console: 7, b: 6 }[name] ?? 2); turn++)
+      await setImmediate()
     running.delete(name)
   })
-  t.strictSame(starts.slice(3), ['raft,console,installs,programs', 'raft,console,a', 'raft,a,b', 'raft,pods'])
+  t.strictSame(starts.slice(2), [
+    'raft,installs,programs',
+    'raft,programs,console',
+    'raft,console,a',
+    'raft,console,b',
+    'raft,pods',
+  ])
 })
 
 t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {
