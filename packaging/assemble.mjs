@@ -4,7 +4,7 @@
  * an ES module.
  */
 import { spawnSync } from 'node:child_process'
-import { cpSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join, relative } from 'node:path'
 import { entriesOf, gather, pathTo, ROOT, reindent, typesOf, write } from './gather.mjs'
@@ -78,7 +78,7 @@ export function assembleWorkspace(name, into) {
     gather(into, entriesOf('client'), { ...CLIENT, server: 'cjs/server' }, ['server'])
     shareTypes(into, '.')
     shimRequire(into, 'testing')
-    minify(join(into, 'cjs/server'))
+    minifyEmbedded(into)
   } else {
     const entries = name === 'server' ? [...entriesOf('server'), MAIN] : entriesOf(name)
     gather(into, [...entries, ...entries.map(typesOf)], { ...SERVER, [name]: '.' })
@@ -87,20 +87,22 @@ export function assembleWorkspace(name, into) {
 }
 
 /**
- * Keeps the names of functions and classes, for stack traces, and the syntax in which Node finds a CommonJS module's
- * exports. The compiler's names for imported modules, such as `index_js_1`, are numbered instead.
+ * Minifies the CommonJS modules that have no ES twin, which only the embedded server uses. It keeps the names of files
+ * and public methods, for stack traces, and the syntax in which Node finds a module's exports.
  */
-function minify(folder) {
+function minifyEmbedded(into) {
   const { transformSync } = createRequire(join(ROOT, 'console/package.json'))('esbuild')
-  for (const path of readdirSync(folder, { recursive: true }).filter((path) => path.endsWith('.js'))) {
-    const source = readFileSync(join(folder, path), 'utf8')
-    const imports = [...source.matchAll(/^(?:const|var) (\w+_\d+) = (?:__import\w+\()?require\(/gm)].map(
-      ([, name]) => name,
-    )
-    const numbered = source.replace(/\b\w+_\d+\b/g, (name) =>
-      imports.includes(name) ? `$${imports.indexOf(name)}` : name,
-    )
-    writeFileSync(join(folder, path), transformSync(numbered, { minifyWhitespace: true, minifyIdentifiers: true }).code)
+  const paths = readdirSync(join(into, 'cjs'), { recursive: true })
+  for (const path of paths.filter(
+    (path) => /^(?:server|protocol)\b.*\.js$/.test(path) && !existsSync(join(into, path)),
+  )) {
+    const file = join(into, 'cjs', path)
+    // The compiler lists a module's exports a second time, before it assigns them.
+    const source = readFileSync(file, 'utf8').replace(/^(?:exports\.\w+ = )+void 0;\n/gm, '')
+    // Node recognizes `export *` by the name of the compiler's helper, and other re-exports by their exact syntax.
+    const names = source.includes('__exportStar') ? {} : { format: 'cjs', minifyIdentifiers: true }
+    const minifySyntax = !source.includes('enumerable: true')
+    writeFileSync(file, transformSync(source, { ...names, minifySyntax, minifyWhitespace: true }).code)
   }
 }
 
