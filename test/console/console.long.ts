@@ -22,7 +22,7 @@ for (const file of readdirSync(FOLDER).filter((name) => name.endsWith('.js'))) {
 }
 if (scenarios.length === 0) throw new Error(`ONLY=${only} matches no scenario`)
 
-t.test('the console in Chromium', { skip, timeout: 2 * TIMEOUT_MS }, async (t) => {
+t.test('the console in Chromium', { skip, timeout: TIMEOUT_MS }, async (t) => {
   const fixture = await ConsoleFixture.start(t)
   for (const [name, run] of scenarios) {
     await t.test(name, { timeout: TIMEOUT_MS }, async (t) => {

@@ -80,7 +80,7 @@ export class ConsoleFixture {
   /** A client with the admin key. It is closed after each scenario. */
   get client(): Client {
     const endpoints = MEMBERS.map((name) => this.cluster.url(name))
-    this.#client ??= createClient({ endpoints, credential: this.adminKey, timeout: WAIT_MS })
+    this.#client ??= createClient({ endpoints, credential: this.adminKey })
     return this.#client
   }
 
