@@ -1,4 +1,4 @@
-/** The paginated list route that quotas and pools share. */
+/** The paginated route that lists pools by name. */
 
 import { checkName, checkPrefix, LIMITS, type Op, type ListQuery as Query } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
