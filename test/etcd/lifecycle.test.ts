@@ -57,6 +57,22 @@ t.test('an empty member joins, and all members list it', async (t) => {
   }
 })
 
+t.test('an empty member reads a long log in a few requests', async (t) => {
+  const cluster = await onModel(t, 1)
+  const names = await acquireMany(cluster.leader, 'before', 10 * ETCD_LIMITS.pageRecords)
+  t.equal(cluster.read(KEYS.snapshot), null, 'no snapshot shortens the log')
+  const newcomer = cluster.add().launch()
+  let reads = 0
+  const readsLog = touches('get', KEYS.log)
+  cluster.etcdClient(newcomer).intercept = (transaction) => {
+    if (readsLog(transaction) && newcomer.applied.length < names.length) reads++
+    return 'normal'
+  }
+  await cluster.settled()
+  t.same(await newcomer.held(names), names)
+  t.ok(reads > 0 && reads <= 3, `${reads} reads`)
+})
+
 t.test('a leader that never stops writing and reading still admits members and defends its name', async (t) => {
   const cluster = await onModel(t, 1)
   const { leader } = cluster

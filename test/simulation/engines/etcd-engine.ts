@@ -22,7 +22,7 @@ const IDLE_TICK_MS = 60 + 12
 
 /** Small limits make snapshots, trimming, paging, multi-part records and the removal of absent members frequent. */
 function chooseLimits(rng: Prng): EtcdLimits {
-  return {
+  const limits = {
     ...ETCD_LIMITS,
     requestBytesMax: rng.pick([120, 400, ETCD_LIMITS.requestBytesMax]),
     pageRecords: rng.pick([1, 3, ETCD_LIMITS.pageRecords]),
@@ -34,6 +34,9 @@ function chooseLimits(rng: Prng): EtcdLimits {
     compactMs: rng.pick([1_000, ETCD_LIMITS.compactMs]),
     compactRevisionsMin: rng.pick([1, ETCD_LIMITS.compactRevisionsMin]),
   }
+  // An empty member reads the whole log since the last snapshot, so the log must shrink at least as much as the pages.
+  const logBytesMax = (ETCD_LIMITS.snapshotLogBytes * limits.pageRecords) / ETCD_LIMITS.pageRecords
+  return { ...limits, snapshotLogBytes: Math.min(limits.snapshotLogBytes, logBytesMax) }
 }
 
 export class EtcdEngine implements Engine {
