@@ -82,6 +82,13 @@ export interface HttpOptions {
   readonly limits?: Partial<HttpLimits>
 }
 
+/** With these as its factories, Fastify does not load its own compilers. Its types describe only those. */
+const COMPILERS = {
+  buildValidator: () => validatorCompiler,
+  // Handlers serialize their own bodies. Response schemas only document them.
+  buildSerializer: () => () => JSON.stringify,
+} as never
+
 /** Resolves to an app that is ready to listen. */
 export async function createHttp(options: HttpOptions): Promise<App> {
   const limits = { ...HTTP_LIMITS, ...options.limits }
@@ -90,9 +97,6 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const connections = new ConnectionLimit(app.server, limits, options.telemetry)
   const table = new RouteTable(app)
   addBodyParsers(app)
-  app.setValidatorCompiler(validatorCompiler)
-  // Handlers serialize their own bodies. Response schemas only document them.
-  app.setSerializerCompiler(() => JSON.stringify)
   await registerWebSockets(app, context)
   addLifecycleHooks(app, context, connections, options)
   addErrorHandlers(app, context, table)
@@ -150,6 +154,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
       const given = request.headers['x-request-id']
       return typeof given === 'string' && isRequestId(given) ? given : `${prefix}-${++count}`
     },
+    schemaController: { compilersFactory: COMPILERS },
     routerOptions: { maxParamLength: limits.headerBytesMax },
     http,
     // The cast is safe: we use only what HTTP and HTTPS servers have in common.

@@ -10,7 +10,6 @@ import { parseRule } from '#server/cli/flags/role-rules.js'
 import { createLogger } from '#server/cli/process/logger.js'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
 import { type RunningServer, type ServerConfig, startServer } from '#server/member/server.js'
-import '../support/schema-cache.js'
 import { inProcess, scratch } from '../support/process.js'
 
 export interface HttpResult {

@@ -5,7 +5,6 @@ import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/m
 import type { Telemetry } from '@leasehold/server/ports'
 import type { Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
-import './schema-cache.js'
 import { assembleReplica } from './memory-member.js'
 import { RecordingTelemetry, realClock, realRandom } from './real.js'
 

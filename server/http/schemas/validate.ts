@@ -5,7 +5,7 @@
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifySchemaCompiler } from 'fastify'
 import type { TSchema } from 'typebox'
-import { Compile } from 'typebox/schema'
+import { Compile, type Validator } from 'typebox/schema'
 
 /** The fields that all TypeBox errors have. The shape of `params` depends on `keyword`. */
 interface SchemaViolation {
@@ -15,9 +15,11 @@ interface SchemaViolation {
   readonly message: string
 }
 
+/** Compiles each schema on its first use, because compiling all of them would delay the start. */
 export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, httpPart }) => {
-  const check = Compile(schema)
+  let check: Validator | undefined
   return (value: unknown) => {
+    check ??= Compile(schema)
     const input = httpPart === 'querystring' ? coerceIntegers(value, schema) : value
     if (check.Check(input)) return { value: input }
     return {

@@ -5,7 +5,6 @@ import { createQuotas } from '@leasehold/server/quota'
 import t from '#tap'
 import { startCluster } from '../../replica/support/cluster.js'
 import { seeded } from '../../support/random.js'
-import '../../support/schema-cache.js'
 import { createChecker } from '../support/request.js'
 
 const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000 }] })
