@@ -15,7 +15,7 @@ COPY tsconfig.base.json ./
 COPY protocol protocol
 COPY server server
 COPY client client
-RUN npx --no-install tsc -b server
+RUN npx --no-install tsc -b server --noCheck
 COPY console console
 RUN node console/build.mjs
 RUN mkdir data

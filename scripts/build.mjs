@@ -2,12 +2,13 @@
  * Installs and builds whatever is missing or out of date, so that `npm start` and `npm test` work in a fresh clone. It
  * imports only Node's modules, and prints only to stderr, because stdout belongs to the command that follows.
  *
- *   --tests   also compiles the tests and benchmarks
+ *   --tests   also compiles the tests and benchmarks, and checks all types
  *   --force   builds even if nothing changed, and never installs: npm runs this during its own installs
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -22,6 +23,8 @@ const STAMP = '.build-stamp'
 /** Holds the PID of the process that is building. */
 const LOCK = '.build-lock'
 const POLL_MS = 200
+/** The compiler's four type checkers repeat much of each other's work, which is slower unless cores are idle. */
+const CHECK = availableParallelism() < 4 ? ['--checkers', '1'] : []
 
 const { tests, force } = parseArgs({ options: { tests: { type: 'boolean' }, force: { type: 'boolean' } } }).values
 const parentPid = process.ppid
@@ -112,12 +115,12 @@ if (tests || !isBuilt() || !isInstalled(false)) {
     const sources = fingerprint()
     rmSync(STAMP, { force: true })
     WORKSPACES.forEach(removeStaleOutput)
-    await run(process.execPath, TSC, '-b', ...WORKSPACES, 'client/testing')
+    await run(process.execPath, TSC, '-b', ...WORKSPACES, 'client/testing', ...(tests ? CHECK : ['--noCheck']))
     await run(process.execPath, 'packaging/build.mjs')
     writeFileSync(STAMP, sources)
   }
   if (tests) {
     for (const folder of ['test', 'bench']) removeStaleOutput(folder)
-    await run(process.execPath, TSC, '-b')
+    await run(process.execPath, TSC, '-b', ...CHECK)
   }
 }
