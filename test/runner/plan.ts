@@ -13,6 +13,8 @@ export interface Job {
 
 /** The total weight that runs at once, chosen for two cores. */
 export const CAPACITY = 4
+/** How many background jobs run at once. Each takes a little CPU time even from a busy machine. */
+export const BACKGROUND_JOBS = 4
 export const WEIGHT = {
   /** Runs in virtual time at the lowest priority, on the CPU time that other tests leave idle. */
   background: 0,
@@ -25,9 +27,12 @@ export const WEIGHT = {
 
 /** Long tests by path prefix, in the order in which they start: the slowest first. The longest matching prefix applies. */
 const LONG: readonly (readonly [weight: number, ...prefixes: string[]])[] = [
-  [WEIGHT.background, 'simulation/'],
+  [WEIGHT.background, 'simulation/raft', 'simulation/etcd', 'simulation/clock/clock-faults', 'simulation/'],
+  [WEIGHT.background, 'replica/', 'member/procedures', 'machine/pools/', 'machine/heap', 'etcd/slow'],
   // These compile, which starves a test that runs beside them.
   [WEIGHT.normal, 'install/installs', 'install/programs', 'repo/dockerfile'],
+  // These run in virtual time, but have limits in real time.
+  [WEIGHT.normal, 'quota/sweeps', 'replica/membership/'],
   [WEIGHT.normal, 'console/', 'tour/', 'kill/', 'cli/cluster/damage', 'deploy/kubernetes', 'python/', 'storage/', ''],
   [
     WEIGHT.exclusive,
@@ -112,11 +117,18 @@ export function plan(files: readonly string[]): Job[] {
   ])
 }
 
-/** Starts the jobs in order, each as soon as its weight fits, and resolves when all have ended. */
+/**
+ * Starts the jobs in order, each as soon as its weight fits, and resolves when all have ended. Background jobs have a
+ * queue of their own.
+ */
 export async function schedule(jobs: readonly Job[], run: (job: Job) => Promise<void>): Promise<void> {
+  const waiting = jobs.filter(({ weight }) => weight === WEIGHT.background)
+  const workers = Array.from({ length: BACKGROUND_JOBS }, async () => {
+    for (let job = waiting.shift(); job !== undefined; job = waiting.shift()) await run(job)
+  })
   const running = new Set<Promise<void>>()
   let load = 0
-  for (const job of jobs) {
+  for (const job of jobs.filter(({ weight }) => weight !== WEIGHT.background)) {
     while (load + job.weight > CAPACITY) await Promise.race(running)
     load += job.weight
     const ended: Promise<void> = run(job).then(() => {
@@ -125,5 +137,5 @@ export async function schedule(jobs: readonly Job[], run: (job: Job) => Promise<
     })
     running.add(ended)
   }
-  await Promise.all(running)
+  await Promise.all([...workers, ...running])
 }

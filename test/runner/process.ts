@@ -42,7 +42,8 @@ export async function runJob({ files, weight }: Job, env: NodeJS.ProcessEnv): Pr
   const flags = files.some(isLong) ? NODE_FLAGS : [...NODE_FLAGS, ...QUICK_FLAGS]
   const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...flags, LOAD]
   const child = spawn(command[0]!, [...command.slice(1), ...files], {
-    env: { ...process.env, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
+    // Extra certificates delay the start of every Node.js process, and tests bring their own.
+    env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: background,
   })

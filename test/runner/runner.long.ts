@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import t, { type Test } from '#tap'
 import { seedOfCommit } from '../support/seed.js'
-import { compiled, plan, RULES, schedule, select, testFiles } from './plan.js'
+import { BACKGROUND_JOBS, compiled, plan, RULES, schedule, select, testFiles } from './plan.js'
 
 t.test('files are selected by source, output or folder', async (t) => {
   const all = ['test/a/x.long.ts', 'test/a/x.test.ts', 'test/ab/y.test.ts', 'test/raft/z.test.ts']
@@ -50,6 +50,21 @@ t.test('jobs overlap as far as their weights allow', async (t) => {
     'raft,console,b',
     'raft,pods',
   ])
+})
+
+t.test('background jobs wait for each other, and delay no other job', async (t) => {
+  const background = Array.from({ length: BACKGROUND_JOBS + 2 }, (_, at) => `test/simulation/${at}.long.ts`)
+  const starts: string[] = []
+  let [running, runningMax] = [0, 0]
+  await schedule(plan([...background, 'test/deploy/pods.long.ts']), async ({ name }) => {
+    starts.push(name)
+    if (!background.includes(name)) return
+    runningMax = Math.max(runningMax, ++running)
+    await setImmediate()
+    running--
+  })
+  t.strictSame(starts, background.toSpliced(BACKGROUND_JOBS, 0, 'test/deploy/pods.long.ts'))
+  t.strictSame({ running, runningMax }, { running: 0, runningMax: BACKGROUND_JOBS })
 })
 
 t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {
