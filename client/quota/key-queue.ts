@@ -12,6 +12,7 @@
 
 import { LIMITS, TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, LeaseholdError } from '../errors.js'
+import { STATE } from '../rpc/call.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
@@ -27,8 +28,6 @@ import type { Admission } from './types.js'
 
 /** A member counts as unavailable if a request has no reply for this long. Also the backoff after a failed request. */
 const UNAVAILABLE_MS = 500
-/** The errors that the client makes up when it has no reply to go by. */
-const NO_RESULT: ReadonlySet<string> = new Set(['ABORTED', 'CLOSED', 'UNREACHABLE', 'OVERLOADED'])
 
 export interface KeyQueueDeps extends TakeDeps {
   readonly wheel: TimerWheel
@@ -78,6 +77,10 @@ interface Request {
 }
 
 const isWaiting = ({ waiting }: Queued<KeyTake>): boolean => waiting
+
+/** Whether the error is the cluster's decision about a request. Any other leaves the request undecided. */
+const isResult = ({ code, retryable }: LeaseholdError): boolean =>
+  code === 'QUOTA_EXCEEDED' || !(retryable || code === 'ABORTED' || code === 'CLOSED')
 
 /** A cost above an allowance fits no window, and would block the takes behind it forever. */
 function isHopeless({ least, timeout }: Queued<KeyTake>, { retryAfterMs, limits }: Rejection, nowMs: number): boolean {
@@ -195,8 +198,8 @@ export class KeyQueue {
     if (this.#inFlight !== null) {
       const { call, batch } = this.#inFlight
       // A request that can still be answered stays in flight, so that its tokens can be refunded.
-      if (call.waits ? !batch[0]!.waiting || this.#owner.heldUntilMs > nowMs : first === null && !connections.open)
-        call.cancel()
+      const isNeedless = first === null && (!connections.open || call.executed === 'no')
+      if (call.waits ? !batch[0]!.waiting || this.#owner.heldUntilMs > nowMs : isNeedless) call.cancel()
     } else if (first === null) this.#owner.idle(this)
     else {
       const pollMs = first === this.#polling || !canWait(this.#deps) ? this.#nextPollMs(first) : 0
@@ -313,10 +316,15 @@ export class KeyQueue {
     void refunded.then((done) => done && this.size > 0 && this.wake())
   }
 
-  /** A take that leaves while its request is unanswered may be charged, until that is refunded. */
+  /**
+   * A take that leaves while its request is unanswered may be charged, until that is refunded. That includes a request
+   * that has not been executed yet, because it is withdrawn at once only if the queue is empty.
+   */
   #errorFor(take: Queued<KeyTake>, error: LeaseholdError): LeaseholdError {
     const { call, batch } = this.#inDoubt ?? this.#inFlight ?? {}
-    if (error.executed !== 'no' || !NO_RESULT.has(error.code) || call?.executed !== 'unknown') return error
+    if (error.executed !== 'no' || isResult(error) || call === undefined) return error
+    const continues = call.state !== STATE.idle && this.#waiting.size > 0 && error.code !== 'CLOSED'
+    if (call.executed !== 'unknown' && !continues) return error
     if (this.#deps.abandonedTakes.isCounted(this.#owner.quota) === false || !batch!.includes(take)) return error
     const { code, message, retryAfterMs, retryable, cause } = error
     return new LeaseholdError(code, message, { executed: 'unknown', retryAfterMs, retryable, cause })

@@ -58,7 +58,7 @@ export class KeyTakeCall extends TakeCall {
   /** Withdraws the take. If a member may have it, its result can still arrive until the member confirms. */
   cancel(): void {
     const { calls, connections } = this.#deps
-    if (this.attempt === 0 || !connections.open) this.#abandon()
+    if (this.executed === 'no' || !connections.open) this.#abandon()
     else if (this.waits && !this.#canceled) {
       this.#canceled = true
       const answered = () => this.waits && this.#abandon(this.isQueued)

@@ -1,7 +1,10 @@
 /** A waiting take is charged to an allowance once if it is admitted, and otherwise not at all. */
 import type { Client } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
+import { ALLOWANCES_REVISION, OK, OP } from '@leasehold/protocol'
+import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
+import { error as errorReply, FakeWorld } from '../support/fake.js'
 
 async function setUp(cluster: TestCluster, limits: object = { allowances: ['100/month'] }): Promise<Client> {
   const client = cluster.client({ timeout: '1s' })
@@ -42,6 +45,54 @@ claim('a take that times out after it was charged has an unknown outcome, and is
     t.same(await usedBy(cluster, client), [])
   }
 })
+
+claim('a take that is aborted before it is sent is never charged', async (t, cluster) => {
+  const client = await setUp(cluster)
+  const controller = new AbortController()
+  const error = failure(client.quota('q').take(3, { key: 'k', signal: controller.signal }))
+  controller.abort()
+  t.equal((await cluster.until(error)).executed, 'no')
+  await cluster.advance(30_000)
+  t.equal(cluster.member!.replica.state.hasUsage('q', 'k'), false)
+})
+
+t.test('a rejected request is not retried once its only take has timed out', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  world.answer = ({ attempt }) => (attempt === 1 ? errorReply('OVERLOADED', '', 500) : [OK, 3, 7, 10, 1_000, 'key'])
+  const error = await world.time.until(failure(client.quota('q').take(3, { key: 'k', timeout: 200 })), 1_000)
+  await world.time.advance(30_000)
+  t.strictSame([error.executed, world.got(OP.take).length], ['no', 1])
+  await world.time.until(client.close(), 1_000)
+})
+
+for (const code of ['NO_QUORUM', 'LIMIT_REACHED', 'OVERLOADED'] as const)
+  t.test(`a take is in doubt if its request is unanswered, although an earlier one got ${code}`, async (t) => {
+    const world = new FakeWorld()
+    const client = world.client({ timeout: '2s' })
+    world.greet = (connection) => connection.welcome(ALLOWANCES_REVISION)
+    world.answer = ({ id }) => (id === world.got(OP.take)[0]?.id ? errorReply(code) : null)
+    const error = await world.time.until(failure(client.quota('q').take(3, { key: 'k', timeout: '3s' })), 4_000)
+    t.strictSame([error.code, error.executed], [code, 'unknown'])
+    await world.time.until(client.close(), 5_000)
+  })
+
+for (const hasConnected of [true, false])
+  claim(
+    `a take is in doubt if the queue still sends its request; has connected: ${hasConnected}`,
+    async (t, cluster) => {
+      const admin = await setUp(cluster)
+      await cluster.stop()
+      await cluster.advance(10)
+      const quota = (hasConnected ? admin : cluster.client()).quota('q')
+      const early = failure(quota.take(3, { key: 'k', timeout: 100 }))
+      const patient = quota.take(1, { key: 'k', timeout: '1m' })
+      t.equal((await cluster.until(early)).executed, 'unknown')
+      await cluster.start()
+      await cluster.until(patient)
+      t.strictSame(await usedBy(cluster, admin), [1])
+    },
+  )
 
 claim('the refund of an aborted take is repeated through an outage', async (t, cluster) => {
   const client = await setUp(cluster)

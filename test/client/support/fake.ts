@@ -86,10 +86,12 @@ export class FakeConnection implements SocketHandle {
     this.gone = true
   }
 
-  welcome(): void {
+  /** Without `revision`, it is a member of the first release. */
+  welcome(revision?: number): void {
     const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#script.inFlightMax }
     const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#script
-    this.#socket.send(encodeWelcome({ clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }))
+    const welcome = { clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }
+    this.#socket.send(encodeWelcome(revision === undefined ? welcome : { ...welcome, revision }))
     // A member closes the session's older connection. The client notices that later, after the closing handshake.
     for (const older of this.#script.connections)
       if (older !== this && !older.gone && older.hello?.sessionId === this.hello?.sessionId) older.close()
