@@ -105,7 +105,15 @@ export class AllowanceScenario {
       const command = { op: OP.quotaSet, principal: admin.name, name, spec, request: null }
       while ((await admin.call(() => command))?.code !== OK);
     }
+    while (!this.#hasFormed()) await this.#sim.scheduler.sleep(1)
     await this.#workload.run()
+  }
+
+  /** On etcd, a new cluster consists of its creator, whose clock is the only one until another member joins. */
+  #hasFormed(): boolean {
+    if (this.#wrong === null) return true
+    const votersOf = ({ host }: Member): number => host?.replica.state.configuration?.voters.length ?? 0
+    return votersOf(this.#wrong) !== 1 && this.#sim.members.some((member) => votersOf(member) > 1)
   }
 
   async #jumpLoop(): Promise<void> {
