@@ -55,6 +55,7 @@ export class AbandonedTakes {
 
   /** Whether the quota has allowances, or undefined if no reply has shown it. */
   isCounted(quota: string): boolean | undefined {
+    // Before the first connection, it is not known whether the members support allowances.
     if (this.#deps.session.clusterId === null) return undefined
     return knowsAllowances(this.#deps) && this.#counted.get(quota)
   }

@@ -82,7 +82,7 @@ export interface HttpOptions {
   readonly limits?: Partial<HttpLimits>
 }
 
-/** With these as its factories, Fastify does not load its own compilers. Its types describe only those. */
+/** Keeps Fastify from loading its default compilers. The cast is needed because its types describe only those. */
 const COMPILERS = {
   buildValidator: () => validatorCompiler,
   // Handlers serialize their own bodies. Response schemas only document them.

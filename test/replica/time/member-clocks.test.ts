@@ -99,7 +99,7 @@ t.test('a member without peers uses its clock if it is plausible, or has no othe
   first.clocks.onLeading(first.configuration)
   t.equal(first.date(), null)
   first.clocks.onLeading(configurationOf('a@1'))
-  t.equal(first.after(1_000).date(), 0, 'also while the next members join')
+  t.equal(first.after(1_000).date(), 0, 'until it applies a configuration with other voters')
 })
 
 t.test('the creator of a cluster stops relying on its own clock when other voters join', async (t) => {
