@@ -53,7 +53,7 @@ export class MemberClocks {
   #offsets: readonly number[] = []
   /** The offset on which a majority of at least two clocks last agreed. */
   #agreedMs: number | null = null
-  /** When it last led, this process was the only voter, so it does not wait for the clock of a learner. */
+  /** This process has led as the only voter, so it does not wait for the clock of a member that is joining. */
   #ledAlone = false
   /** The date's offset at the last check. */
   #checkedMs: number | null = null
@@ -105,7 +105,7 @@ export class MemberClocks {
 
   /** Called when this member becomes the leader, and when it applies a configuration as the leader. */
   onLeading(configuration: Configuration | null): void {
-    this.#ledAlone = configuration?.voters.length === 1 && memberOf(configuration.voters[0]!) === this.#self
+    if (configuration?.voters.length === 1 && memberOf(configuration.voters[0]!) === this.#self) this.#ledAlone = true
   }
 
   /** Forgets obsolete clocks, and updates gauges and warnings. Called about once a second. */

@@ -89,3 +89,16 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     })
   }
 }
+
+t.test('etcd: a member that serves alone stays ready, and keeps its date, until a new member connects', async (t) => {
+  const cluster = new ModelCluster()
+  t.teardown(() => cluster.close())
+  await cluster.start(1)
+  const { name, replica } = cluster.leader
+  const joiner = cluster.add()
+  cluster.network.partition(name, joiner.name)
+  joiner.launch()
+  await cluster.waitFor('it has joined', () => replica.state.configuration!.voters.length === 2)
+  t.strictSame([replica.status.peerApplied.size, replica.unreadyCause], [0, null])
+  t.equal(replica.dateMs(null), Math.floor(cluster.clock.wallMs()))
+})

@@ -99,21 +99,7 @@ t.test('a member without peers uses its clock if it is plausible, or has no othe
   first.clocks.onLeading(first.configuration)
   t.equal(first.date(), null)
   first.clocks.onLeading(configurationOf('a@1'))
-  t.equal(first.after(1_000).date(), 0, 'until it applies a configuration with other voters')
-})
-
-t.test('the creator of a cluster stops relying on its own clock when other voters join', async (t) => {
-  const creator = new Member(YEAR_MS)
-  creator.clocks.onLeading(configurationOf('a@1'))
-  creator.clocks.onLeading(creator.configuration)
-  t.equal(creator.date(), null)
-  for (const peer of ['b@1', 'c@1']) creator.hear(peer, 0)
-  t.equal(creator.date(), 0)
-
-  const server = new Member()
-  server.clocks.onLeading(configurationOf('a@1'))
-  server.after(L.loneMs).clocks.onLeading(server.configuration)
-  t.strictSame([server.date(), server.date(-2 * DAY_MS)], [0, 0], 'a server that has run for a while does not wait')
+  t.equal(first.after(1_000).date(), 0, 'also while the next members join')
 })
 
 t.test('the clocks of removed members are forgotten', async (t) => {

@@ -105,15 +105,14 @@ export class AllowanceScenario {
       const command = { op: OP.quotaSet, principal: admin.name, name, spec, request: null }
       while ((await admin.call(() => command))?.code !== OK);
     }
-    while (!this.#hasFormed()) await this.#sim.scheduler.sleep(1)
+    while (this.#hasOnlyWrongClock()) await this.#sim.scheduler.sleep(1)
     await this.#workload.run()
   }
 
-  /** On etcd, a new cluster consists of its creator, whose clock is the only one until another member joins. */
-  #hasFormed(): boolean {
-    if (this.#wrong === null) return true
-    const votersOf = ({ host }: Member): number => host?.replica.state.configuration?.voters.length ?? 0
-    return votersOf(this.#wrong) !== 1 && this.#sim.members.some((member) => votersOf(member) > 1)
+  /** On etcd, the member that creates the cluster has only its own clock until another member connects. */
+  #hasOnlyWrongClock(): boolean {
+    const status = this.#wrong?.host?.replica.status
+    return status?.etcd !== undefined && status.role === 'leader' && status.peerApplied.size === 0
   }
 
   async #jumpLoop(): Promise<void> {
