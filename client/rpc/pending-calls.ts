@@ -240,8 +240,8 @@ export class PendingCalls implements CallTable {
       return
     }
     if (call.state === STATE.sent || call.state === STATE.queued) {
-      this.#deps.connections.probe()
-      const { attemptMs, retryController } = this.#deps
+      const { attemptMs, connections, retryController } = this.#deps
+      connections.probe(call.op === OP.take || retryController.isSingleAttempt(call))
       if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
         this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + PING_AGAIN_MS))
         return

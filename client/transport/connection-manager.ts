@@ -30,7 +30,7 @@ import {
 } from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
 import { LeaderFinder } from './leader-finder.js'
-import { PING_DELAY_MS } from './round-trips.js'
+import { PATIENT_SILENCE_MS, PING_DELAY_MS } from './round-trips.js'
 
 /** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
 const HANDSHAKE_MS_MAX = 3_000
@@ -179,7 +179,6 @@ export class ConnectionManager {
     if (!deps.preferLeader || deps.endpoints.count === 1) return
     const { isAttached, hasCalls } = deps.listener
     const adopt = (connection: Connection, welcome: Welcome) => {
-      this.#lastUrl = connection.endpoint.url
       connection.handOver(this.#events)
       connection.setKeepAlive(this.#keepAlive)
       this.#welcomed(connection, welcome)
@@ -286,9 +285,10 @@ export class ConnectionManager {
     return this.#current?.roundTrips.pingDelayMs ?? PING_DELAY_MS.max
   }
 
-  /** Pings the member because a reply is overdue. */
-  probe(): void {
-    this.#current?.probe(RECENT_SHARE * this.pingDelayMs)
+  /** Pings the member because a reply is overdue. `patient`: see {@link PATIENT_SILENCE_MS}. */
+  probe(patient: boolean): void {
+    const { pingDelayMs } = this
+    this.#current?.probe(RECENT_SHARE * pingDelayMs, patient ? PATIENT_SILENCE_MS - pingDelayMs : 0)
   }
 
   /** Pings a silent member periodically for as long as the client is waiting for a push. */
@@ -468,8 +468,11 @@ export class ConnectionManager {
     this.#deps.stats.connection({ endpoint: connection.endpoint.url, state: 'open' })
     if (previous !== null) {
       previous.drop()
+      // The errors of the calls that fail now must name the member that they were sent to.
+      this.#lastUrl = previous.endpoint.url
       this.#deps.listener.lost()
     }
+    this.#lastUrl = connection.endpoint.url
     this.generation++
     this.#deps.listener.opened(welcome)
     if (this.#deps.listener.awaitsPush()) this.startPinging()

@@ -180,6 +180,7 @@ export class Connection {
   }
 
   #handshakeTimedOut(waitedMs: number): void {
+    this.endpoint.timedOut = true
     this.#fail(`${this.endpoint.url} did not complete the handshake within ${waitedMs} ms`)
   }
 
@@ -250,6 +251,7 @@ export class Connection {
   #welcomed(welcome: Welcome): void {
     this.#timer.cancel()
     this.#state = 'open'
+    this.endpoint.timedOut = false
     this.#recordAnswer()
     this.#owner.welcomed(this, welcome)
   }

@@ -14,6 +14,8 @@ export interface Endpoint {
   readonly url: string
   /** When it last failed, on the monotonic clock. */
   failedMs: number
+  /** The last handshake there timed out, so the next one may well delay calls for as long. */
+  timedOut: boolean
   /** The last handshake there was with another cluster. */
   wrongCluster: boolean
 }
@@ -28,7 +30,7 @@ export class Endpoints {
   constructor(urls: readonly string[], seed: number) {
     const shuffled = [...new Set(urls)].map((url, i) => ({ url, rank: jitter(seed, i, 0) }))
     shuffled.sort((a, b) => a.rank - b.rank)
-    this.#all = shuffled.map(({ url }) => ({ url, failedMs: Number.NEGATIVE_INFINITY, wrongCluster: false }))
+    this.#all = shuffled.map(({ url }) => ({ url, failedMs: -Infinity, timedOut: false, wrongCluster: false }))
   }
 
   get count(): number {
@@ -45,9 +47,10 @@ export class Endpoints {
     const round = this.#all.map((_, i) => this.#all[(this.#at + 1 + i) % this.#all.length]!)
     const others = this.#all.length === 1 ? round : round.filter((one) => one !== except)
     const healthy = others.filter((one) => this.isHealthy(one, nowMs))
-    const hinted = healthy.find((one) => one === this.#hinted)
+    const responsive = healthy.filter((one) => !one.timedOut)
+    const preferred = responsive.find((one) => one === this.#hinted) ?? responsive[0] ?? healthy[0]
     this.#hinted = null
-    const chosen = hinted ?? healthy[0] ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
+    const chosen = preferred ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
     this.#at = this.#all.indexOf(chosen)
     return chosen
   }
@@ -56,6 +59,8 @@ export class Endpoints {
   preferFirst(nowMs: number, current: Endpoint): boolean {
     const first = this.#all[0]!
     if (first === current || !this.isHealthy(first, nowMs)) return false
+    // No call waits for this dial.
+    first.timedOut = false
     this.#hinted = first
     return true
   }

@@ -84,7 +84,7 @@ export function webSocketDialer(lookup: Lookup): Dial {
 
 export const dialWebSocket: Dial = webSocketDialer(coalescingLookup())
 
-function socketOptions(url: URL, addresses: RotatingLookup, events: SocketEvents, tls: TlsContext | undefined) {
+function socketOptions(url: URL, addresses: RotatingLookup, tls: TlsContext | undefined) {
   const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
   return {
     perMessageDeflate: false,
@@ -98,24 +98,11 @@ function socketOptions(url: URL, addresses: RotatingLookup, events: SocketEvents
     ...(tls !== undefined && isSecure && { secureContext: tls.context as SecureContext }),
     ...(tls?.servername !== undefined && { servername: tls.servername }),
     headers: { [LINE_HEADER]: '1', [REVISION_HEADER]: String(REVISION) },
-    finishRequest: (request: ClientRequest) => {
-      request.once('socket', (socket) =>
-        socket.once('connect', () => {
-          addresses.connected(url.host, socket.remoteAddress)
-          events.reached?.()
-        }),
-      )
-      request.on('information', ({ statusCode }) => {
-        if (statusCode === 102) events.inLine?.()
-      })
-      request.end()
-    },
   }
 }
 
 function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, tls?: TlsContext): Socket {
   const url = new URL(SESSION_PATH, endpoint)
-  const ws = new WebSocket(url, socketOptions(url, addresses, events, tls))
   let raw: RawSocket | null = null
   let keepAlive = false
   let reason = 'closed'
@@ -126,10 +113,21 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     if (on) raw?.ref?.()
     else raw?.unref?.()
   }
-  ws.on('upgrade', (response) => {
-    raw = response.socket
-    hold(keepAlive)
-  })
+  const finishRequest = (request: ClientRequest) => {
+    request.once('socket', (socket) => {
+      raw = socket
+      hold(keepAlive)
+      socket.once('connect', () => {
+        addresses.connected(url.host, socket.remoteAddress)
+        events.reached?.()
+      })
+    })
+    request.on('information', ({ statusCode }) => {
+      if (statusCode === 102) events.inLine?.()
+    })
+    request.end()
+  }
+  const ws = new WebSocket(url, { ...socketOptions(url, addresses, tls), finishRequest })
   ws.on('open', () => events.opened())
   ws.on('message', (data, isBinary) => {
     if (isBinary && data instanceof Uint8Array) return events.message(data)

@@ -1,5 +1,7 @@
 /** Effects on the host process: importing has no side effects, and a held lease does not keep the process alive. */
 import { execFile } from 'node:child_process'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import t from '#tap'
@@ -87,4 +89,20 @@ t.test('an aborted acquire does not keep the process alive', async (t) => {
     await client.acquire('n', { signal: AbortSignal.timeout(100) }).catch((error) => console.log(error.code))
   `)
   t.equal(out.trim(), 'ABORTED')
+})
+
+t.test('a handshake that no call waits for does not keep the process alive', async (t) => {
+  const silent = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, '127.0.0.1')
+  t.teardown(() => silent.close())
+  await once(silent, 'listening')
+  const out = await program(
+    `
+    import { createClient } from '@leasehold/client'
+    const client = createClient({ endpoints: [process.argv[1]] })
+    await client.ready({ timeout: '300ms' }).catch(() => {})
+    process.once('beforeExit', () => console.log(client.stats().connections.failed))
+  `,
+    `http://127.0.0.1:${(silent.address() as AddressInfo).port}`,
+  )
+  t.equal(out.trim(), '0', 'the process ends before the handshake times out')
 })

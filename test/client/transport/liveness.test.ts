@@ -1,5 +1,5 @@
 /** The timeouts after which a client pings its member and leaves it follow the measured round trips. */
-import type { Client } from '@leasehold/client'
+import type { Client, ClientOptions } from '@leasehold/client'
 import t from '#tap'
 import { FakeCluster } from '../support/fake-cluster.js'
 
@@ -110,4 +110,49 @@ t.test('a member is not left while a large reply arrives slowly, but is once the
     t.equal(cluster.dials, 2)
     await time.until(client.close())
   }
+})
+
+t.test('a call that cannot be resent for free outlasts a pause of under half a second', async (t) => {
+  const calls = {
+    'a take': [{}, (client) => client.admit('api', 'key')],
+    'a single attempt': [{ retries: false }, (client) => client.acquire('n')],
+  } satisfies Record<string, [Partial<ClientOptions>, (client: Client) => Promise<unknown>]>
+  for (const [name, [options, call]] of Object.entries(calls)) {
+    const cluster = new FakeCluster()
+    const client = cluster.client(options)
+    await cluster.time.until(client.ready())
+    await cluster.time.advance(300)
+    cluster.used.freeze()
+    call(client).catch(() => {})
+    await cluster.time.advance(499)
+    const during = cluster.dials
+    await cluster.time.advance(1)
+    t.strictSame([during, cluster.dials], [1, 2], name)
+    await cluster.time.until(client.close())
+  }
+})
+
+t.test('takes that time out quickly still make the client leave a frozen member', async (t) => {
+  const [cluster, client] = await connect(() => 0)
+  await cluster.time.advance(300)
+  cluster.used.freeze()
+  for (let i = 0; i < 6; i++) {
+    client.admit('api', 'key', 1, { timeout: 100 }).catch(() => {})
+    await cluster.time.advance(100)
+  }
+  t.equal(cluster.dials, 2)
+  await cluster.time.until(client.close())
+})
+
+t.test('a single attempt that fails names the member that did not answer', async (t) => {
+  const cluster = new FakeCluster()
+  const client = cluster.client({ retries: false })
+  await cluster.time.until(client.ready())
+  const frozen = cluster.used
+  frozen.freeze()
+  await t.rejects(cluster.time.until(client.acquire('n')), {
+    code: 'UNREACHABLE',
+    message: `No member could be reached in time: ${frozen.url} did not answer in time`,
+  })
+  await cluster.time.until(client.close())
 })

@@ -182,3 +182,19 @@ t.test('clients move at different times', async (t) => {
   t.equal(leader.open.length, clients.length)
   t.ok(Math.max(...moved) <= 8, `${moved}`)
 })
+
+t.test('a failover avoids a leader whose handshake has timed out, however long ago', async (t) => {
+  const world = await World.start()
+  world.leader.freeze()
+  await world.work(4_000)
+  await world.time.advance(60_000)
+  t.equal(world.leader.dials, 1)
+  world.follower.kill()
+  await world.work(1)
+  t.strictSame([world.leader.dials, world.other.open.length], [1, 1])
+
+  world.leader.freeze(false)
+  world.other.kill()
+  await world.work(1)
+  t.equal(world.leader.got(OP.acquire).length, 1, 'it is still used if no other member is left')
+})
