@@ -46,8 +46,12 @@ export class FailureDetector {
   }
 
   isReachable(peer: PeerId, nowMs: number): boolean {
-    const report = this.#reports.get(peer)
-    return report !== undefined && nowMs - report.atMs < this.#limits.statusAgeMsMax
+    return this.silentMs(peer, nowMs) < this.#limits.statusAgeMsMax
+  }
+
+  /** The age of the peer's latest report. Infinite if there has been none since its link closed. */
+  silentMs(peer: PeerId, nowMs: number): number {
+    return nowMs - (this.#reports.get(peer)?.atMs ?? Number.NEGATIVE_INFINITY)
   }
 
   /** The latest report of a peer, aged to `nowMs`. Null if the peer is unreachable. */

@@ -49,9 +49,12 @@ export class PeerView {
     return this.#detector.suspicion(this.#nowMs())
   }
 
-  /** The other members that have reported recently. */
+  /** The other members that have reported recently. The latest comes first, as it is the least likely to be hung. */
   get reachable(): readonly PeerId[] {
-    return this.#others.filter((peer) => this.#detector.isReachable(peer, this.#nowMs()))
+    const [detector, nowMs] = [this.#detector, this.#nowMs()]
+    return this.#others
+      .filter((peer) => detector.isReachable(peer, nowMs))
+      .sort((a, b) => detector.silentMs(a, nowMs) - detector.silentMs(b, nowMs))
   }
 
   /** The latency to expect of etcd, or 0 if it is not slow. Only the leader knows how long writes take. */

@@ -59,13 +59,17 @@ function replicationOf({ state, caughtUp }: PeerProgress): ReplicationState {
   return caughtUp ? 'caughtUp' : 'behind'
 }
 
-/** The active, eligible voter with the highest match index, other than the leader. Null if there is none. */
+/**
+ * The active, eligible voter with the highest match index, other than the leader. Null if there is none. In an idle
+ * cluster, a voter that has just hung is as up to date as the others, so the latest reply breaks a tie.
+ */
 export function chooseSuccessor(
   { id, progress, configuration }: RaftStatus,
   eligible: (peer: PeerId) => boolean,
 ): PeerId | null {
   const voters = progress.filter(({ peer, active }) => peer !== id && active && configuration.voters.includes(peer))
-  return voters.filter(({ peer }) => eligible(peer)).sort((a, b) => b.match - a.match)[0]?.peer ?? null
+  voters.sort((a, b) => b.match - a.match || a.silentTicks - b.silentTicks)
+  return voters.find(({ peer }) => eligible(peer))?.peer ?? null
 }
 
 /** Whether the peers that satisfy `included` form a quorum. False if there are no voters. */

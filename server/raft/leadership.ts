@@ -77,9 +77,10 @@ export class Leadership<E extends LogEntry> {
     const oldestCommit = this.#recentCommits[(this.#nowTick + 1) % this.#recentCommits.length]!
     return this.#tracker.others.map((progress) => {
       const { peer, state, match, next, lastActiveTick, trackedFrom } = progress
-      const active = this.#nowTick - lastActiveTick < this.#node.limits.electionTicksMin
+      const silentTicks = this.#nowTick - lastActiveTick
+      const active = silentTicks < this.#node.limits.electionTicksMin
       const caughtUp = state === 'replicate' && match >= Math.max(oldestCommit, trackedFrom)
-      return { peer, state, match, next, active, caughtUp }
+      return { peer, state, match, next, active, silentTicks, caughtUp }
     })
   }
 
@@ -167,9 +168,9 @@ export class Leadership<E extends LogEntry> {
   onRemoved(): void {
     const { outbox, membership, log, term } = this.#node
     this.pump(false)
-    const successor = this.#tracker.others.find(({ peer, connected, match }) => {
-      return connected && match === log.last && membership.isIncomingVoter(peer)
-    })
+    const [successor] = this.#tracker.others
+      .filter(({ peer, connected, match }) => connected && match === log.last && membership.isIncomingVoter(peer))
+      .sort((a, b) => b.lastActiveTick - a.lastActiveTick)
     if (successor !== undefined) outbox.send(successor.peer, { kind: MESSAGE.timeoutNow, term })
   }
 

@@ -237,6 +237,8 @@ export interface PeerProgress {
   readonly match: LogIndex
   readonly next: LogIndex
   readonly active: boolean
+  /** Ticks since its last reply. Infinite if there has been none since its link closed. */
+  readonly silentTicks: number
   /**
    * The peer has synced everything that was committed an election timeout ago, so a commit that needs it would not wait
    * long. Lag is measured in time because an entry count reflects neither entry size nor link speed.

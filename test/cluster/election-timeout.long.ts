@@ -97,4 +97,16 @@ for (const engine of ['raft', 'etcd'] as const) {
       t.ok(tookMs < 1_900, `elected after ${tookMs} ms`)
     })
   }
+
+  for (const hung of [0, 1] as const)
+    t.test(`${engine}: an idle leader does not transfer leadership to hung follower ${hung}`, async (t) => {
+      const cluster = await start(t, engine, [2_000, 2_000, 2_000])
+      const { leader, followers } = cluster
+      const healthy = followers[1 - hung]!
+      followers[hung].freeze(12_000)
+      await cluster.advance(500)
+      t.ok(leader.log.transferLeadership(null))
+      await cluster.advance(800)
+      t.ok(healthy.log.leading)
+    })
 }
