@@ -166,7 +166,7 @@ export class Gateway {
   #ruleOf(url: string): Rule {
     let rule = this.#rules.get(url)
     if (rule === undefined) {
-      rule = parseRule(url)
+      rule = parseRule(url, this.#options.intake.replica.timeoutScale)
       if (this.#rules.size >= L.rulesCachedMax) this.#rules.clear()
       this.#rules.set(url, rule)
     }

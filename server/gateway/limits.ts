@@ -14,7 +14,10 @@ export const GATEWAY_LIMITS = {
   secretLengthMin: 32,
   secretsMax: 2,
 
-  /** Default time for a decision, as in the library's middleware. */
+  /**
+   * Default time for a decision, as in the library's middleware. It grows with the election timeout, up to the next
+   * limit, because a check at a distant follower can take two round trips to the leader.
+   */
   timeoutMs: 250,
   /**
    * The default with `whenUnavailable=deny`. It outlasts a leadership transfer, but not the gateways' timeout of 1 s.

@@ -36,8 +36,8 @@ const PATH = '/v1/check/'
 const SOURCES = ['header', 'trustedHeader', 'by'] as const
 const PARAMETERS: readonly string[] = [...SOURCES, 'v6', 'cost', 'plan', 'timeoutMs', 'whenUnavailable', 'preflights']
 
-/** Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
-export function parseRule(url: string): Rule {
+/** `timeoutScale` is the replica's. Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
+export function parseRule(url: string, timeoutScale = 1): Rule {
   if (!url.startsWith(PATH)) throw new ProtocolError('ROUTE_NOT_FOUND', `this port serves only GET ${PATH}{quota}`)
   if (url.length > L.urlBytesMax) throw new ProtocolError('TOO_LARGE', `the URL is over ${L.urlBytesMax} bytes long`)
   const queryAt = url.includes('?') ? url.indexOf('?') : url.length
@@ -53,7 +53,8 @@ export function parseRule(url: string): Rule {
   const whenUnavailable = query.get('whenUnavailable')
   if (whenUnavailable !== null && whenUnavailable !== 'allow' && whenUnavailable !== 'deny')
     throw invalidArgument(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
-  const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : L.timeoutMs
+  const scaledMs = Math.min(Math.round(timeoutScale * L.timeoutMs), L.timeoutMsFailingClosed)
+  const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : scaledMs
   const timeoutMs = integer(query, 'timeoutMs', defaultMs, L.timeoutMsMax)
   const source = parseSource(query)
   const preflights = query.get('preflights')

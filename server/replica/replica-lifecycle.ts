@@ -199,6 +199,10 @@ export class ReplicaLifecycle implements Replica {
     return this.#log.latencyMs
   }
 
+  get timeoutScale(): number {
+    return this.#log.timeoutScale
+  }
+
   get inFlight(): number {
     return this.#applier.inFlight
   }

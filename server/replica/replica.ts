@@ -100,6 +100,8 @@ export interface Replica {
   readonly appliedAtMs: number
   /** See `ReplicatedLog.latencyMs`. */
   readonly latencyMs: number
+  /** See `ReplicatedLog.timeoutScale`. */
+  readonly timeoutScale: number
   /**
    * The Unix time by the members' clocks, in whole milliseconds, such that one wrong clock does not change it. `floorMs`
    * is a time that is known to have passed, if there is one. Returns null while the time cannot be determined.

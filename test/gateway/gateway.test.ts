@@ -7,6 +7,7 @@ import type { Socket } from 'node:net'
 import { ERRORS, OK, OP } from '@leasehold/protocol'
 import { Gateway, type GatewayOptions, TrustedProxies } from '@leasehold/server/gateway'
 import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
+import { timeoutScaleOf } from '@leasehold/server/log'
 import { createQuotas } from '@leasehold/server/quota'
 import { Credentials, TlsClientPort } from '@leasehold/server/tls'
 import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
@@ -455,4 +456,12 @@ t.test('flags', async (t) => {
   t.match(problems({ ...local, 'gateway-principal': 'a b' }), [/^--gateway-principal/])
   for (const list of ['', 'proxy', '10.0.0.0/33', '10.0.0.1,', '0.0.0.0/0', '::/0'])
     t.match(problems({ ...local, 'trusted-proxies': list }), [/^--trusted-proxies/], list)
+})
+
+t.test('the default time for a decision grows with the election timeout, but stays below 1 s', async (t) => {
+  const timeoutsMs = (query: string) =>
+    [150, 300, 600, 1_000, 2_000].map((ms) => parseRule(`/v1/check/q?${query}`, timeoutScaleOf(ms)).timeoutMs)
+  t.strictSame(timeoutsMs('whenUnavailable=allow'), [250, 250, 500, 800, 800])
+  t.strictSame(timeoutsMs('whenUnavailable=deny'), [800, 800, 800, 800, 800])
+  t.strictSame(timeoutsMs('timeoutMs=5'), [5, 5, 5, 5, 5])
 })

@@ -65,6 +65,7 @@ export class FakeReplica implements Replica {
   readonly subscribers = new Set<Subscriber>()
   readonly listeners: Set<RevokedListener> = new Set()
   latencyMs = 0
+  timeoutScale = 1
   barriers = 0
   barrier: () => Promise<void> = () => Promise.resolve()
   ready = true
