@@ -229,12 +229,13 @@ export class EtcdLog implements ReplicatedLog {
 
   tick(hung = false): void {
     const nowMs = this.#session.clock.monotonicMs()
-    this.#activeMs += Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
+    const elapsedMs = nowMs - this.#tickedMs
+    this.#activeMs += Math.min(elapsedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     this.#diskHung = hung
     this.#input(({ reader }) => {
       const { telemetry } = this.#session
-      this.#peers.tick()
+      this.#peers.tick(elapsedMs)
       this.#reads.tick()
       this.#history.tick()
       this.#space.tick(this.#activeMs, this.leading)

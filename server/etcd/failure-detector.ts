@@ -5,6 +5,7 @@
  * - Nobody takes over while a reachable peer still hears the leader, so one broken link changes nothing.
  * - A member that lost a leader it used to hear, and whose reachable peers lost it too, takes over at once.
  * - Any other member first knocks through etcd. So the two sides of a partition do not depose each other in turn.
+ * - A member that has just resumed from a pause also knocks, because the reports that it reads may be old.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { LeaderValue } from './control.js'
@@ -19,6 +20,7 @@ export class FailureDetector {
   readonly #reports = new Map<PeerId, PeerReport & { readonly atMs: number }>()
   #leader: Pick<LeaderValue, 'peer' | 'term'> | null = null
   #everHeard = false
+  #resumedMs = Number.NEGATIVE_INFINITY
   /** The leader of this term has stepped down. */
   #resignation: { readonly term: number; readonly successor: PeerId | null; readonly atMs: number } | null = null
 
@@ -39,6 +41,10 @@ export class FailureDetector {
     const { term, leading, successor } = report
     const fromLeader = from === this.#leader?.peer && term === this.#leader.term
     if (fromLeader && !leading && this.#resignation?.term !== term) this.#resignation = { term, successor, atMs: nowMs }
+  }
+
+  onResumed(nowMs: number): void {
+    this.#resumedMs = nowMs
   }
 
   onLinkDown(peer: PeerId): void {
@@ -85,6 +91,7 @@ export class FailureDetector {
     if (memberOf(leader.peer) === memberOf(this.#self)) return 'takeOver'
     const others = [...this.#reports].filter(([peer]) => peer !== leader.peer && this.isReachable(peer, nowMs))
     if (others.some(([, { term, hearsLeader }]) => hearsLeader && term >= leader.term)) return 'none'
+    if (nowMs - this.#resumedMs < this.#limits.leaderSilenceMs) return 'knock'
     return this.#everHeard && others.length > 0 ? 'takeOver' : 'knock'
   }
 }

@@ -68,8 +68,10 @@ export class PeerView {
     return this.#leaderEtcd?.overdue === true
   }
 
-  tick(): void {
+  /** `elapsedMs`: the time since the last tick, including any pause of this process. */
+  tick(elapsedMs: number): void {
     const { latency, limits, clock } = this.#session
+    if (elapsedMs >= limits.leaderSilenceMs) this.#detector.onResumed(this.#nowMs())
     const reportOf = (peer: PeerId): PeerReport | null => this.#detector.reportOf(peer, this.#nowMs())
     const peers = this.#others.length === 0 ? null : this.#others.flatMap((peer) => reportOf(peer) ?? [])
     this.#etcd = viewOfEtcd(latency, peers, limits, clock.monotonicMs())
