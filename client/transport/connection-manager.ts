@@ -256,7 +256,7 @@ export class ConnectionManager {
   /** Records that a request has its result. `sentMs` is null if the time since its sending is not a round trip. */
   answered(op: Op, sentMs: number | null, nowMs: number): void {
     if (sentMs !== null) this.#current?.answered(sentMs, nowMs)
-    if (this.open && this.#dialing === null) this.#leaderFinder?.answered(op, nowMs)
+    if (this.open && this.#dialing === null) this.#leaderFinder?.answered(op, sentMs, nowMs)
   }
 
   /** Records an OVERLOADED rejection, or a backlog caused by one. If that continues, tries another member. */

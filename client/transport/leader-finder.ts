@@ -2,7 +2,8 @@
  * Moves a client that acquires leases to the leader, which saves each request a round trip between members.
  *
  * A search first asks a member who leads, in a handshake under another session id. Once the leader has confirmed that
- * it leads, the search opens a spare connection to it, which replaces the current one when no call is pending.
+ * it leads, the search opens a spare connection to it, which replaces the current one when no call is pending. It gives
+ * up if that handshake takes longer than an acquire at the current member.
  *
  * Invariants: only configured endpoints are dialed. A search has one connection at a time and at most four in all. It
  * never delays or fails a call, and its failure only postpones the next search.
@@ -34,6 +35,8 @@ const DELAY_MS = {
 } as const
 /** How long a spare connection waits for a moment without pending calls. */
 const SPARE_MS = 1_000
+/** A round trip to the leader that is shorter than this never prevents a move. */
+const NEARBY_MS = 25
 /** A stand-in request number, for independent jitter. */
 const SEARCH_REQUEST = 3
 
@@ -68,6 +71,8 @@ export class LeaderFinder {
   #spare: { readonly welcome: Welcome; readonly expiry: Timer } | null = null
   #connectedBefore = false
   #spread = false
+  /** The round trip of the last acquire that was not queued or resent. */
+  #acquireMs = Infinity
   #dueMs = 0
   #overloadEndMs = 0
   #searches = 0
@@ -91,7 +96,8 @@ export class LeaderFinder {
   }
 
   /** Starts a search if one is due. Only acquires do, so a client that just holds leases stays where it is. */
-  answered(op: Op, nowMs: number): void {
+  answered(op: Op, sentMs: number | null, nowMs: number): void {
+    if (op === OP.acquire && sentMs !== null) this.#acquireMs = nowMs - sentMs
     this.#spread ||= SPREAD_OPS.has(op)
     if (op !== OP.acquire || this.#spread || nowMs < this.#dueMs || nowMs < this.#overloadEndMs) return
     if (this.#current === null || this.#connection !== null) return
@@ -150,6 +156,7 @@ export class LeaderFinder {
       // The address is a load balancer after all, and the member has closed the session's older connection.
       if (welcome.memberId === this.#current!.welcome.memberId) this.#adopt(welcome)
       else if (endpoints.find(welcome.leaderUrl) !== leader) this.cancel()
+      else if (this.#connection!.roundTrips.longestMs > Math.max(this.#acquireMs, NEARBY_MS)) this.cancel()
       else {
         this.#spare = { welcome, expiry: environment.clocks.after(SPARE_MS, () => this.cancel()) }
         this.switchIfIdle()

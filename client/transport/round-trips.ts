@@ -24,6 +24,10 @@ export class RoundTrips {
   #samples = 0
   #windowEndMs = 0
 
+  get longestMs(): number {
+    return Math.max(this.#longestMs, this.#previousLongestMs)
+  }
+
   /** How long a request may go unanswered before the member is pinged. */
   get pingDelayMs(): number {
     return this.#timeoutMs(PING_DELAY_MS)
@@ -45,6 +49,6 @@ export class RoundTrips {
   }
 
   #timeoutMs({ min, max }: { readonly min: number; readonly max: number }): number {
-    return Math.min(max, Math.max(min, 2 * this.#longestMs, 2 * this.#previousLongestMs))
+    return Math.min(max, Math.max(min, 2 * this.longestMs))
   }
 }

@@ -198,3 +198,18 @@ t.test('a failover avoids a leader whose handshake has timed out, however long a
   await world.work(1)
   t.equal(world.leader.got(OP.acquire).length, 1, 'it is still used if no other member is left')
 })
+
+t.test('the client moves only if the path to the leader is not slower', async (t) => {
+  for (const [followerMs, leaderMs, connections] of [
+    [2, 200, [1, 0, 0]],
+    [2, 20, [0, 1, 0]],
+    [200, 150, [0, 1, 0]],
+  ] as const) {
+    const world = await World.start()
+    world.follower.network.latencyMs = () => followerMs / 2
+    world.leader.network.latencyMs = () => leaderMs / 2
+    await world.work(30_000, 500)
+    await world.time.advance(2_000)
+    t.strictSame(world.connections, connections, `${followerMs} ms to the follower, ${leaderMs} ms to the leader`)
+  }
+})
