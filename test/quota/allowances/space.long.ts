@@ -1,4 +1,5 @@
 /** The space that usage takes over time: in memory, and in etcd, where takes are rejected before acquires are. */
+import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import t from '#tap'
 import { FREQUENT_SNAPSHOTS } from '../../etcd/support/engines.js'
 import { type ModelCluster, onModel } from '../../etcd/support/model-cluster.js'
@@ -19,13 +20,22 @@ async function takeAll(q: Allowances<ModelCluster>): Promise<string[]> {
 }
 
 t.test('without compaction, takes stop at half of the quota, leases continue, and takes resume', async (t) => {
-  const cluster = await onModel(t, 2, { quotaBytes: QUOTA_BYTES, limits: FREQUENT_SNAPSHOTS })
+  // Members learn etcd's size by polling, and these takes write about 5% of this quota between two polls.
+  const quotaBytes = 2 * QUOTA_BYTES
+  const cluster = await onModel(t, 2, { quotaBytes, limits: FREQUENT_SNAPSHOTS })
   const { etcd, leader } = cluster
   const q = await withQuota(cluster)
-  while ((await takeAll(q)).includes('took 1')) await cluster.advance(100)
+  let halfFullMs = Number.POSITIVE_INFINITY
+  let admittedMs = 0
+  for (let sentMs = 0; (await takeAll(q)).includes('took 1'); sentMs = cluster.time.nowMs) {
+    admittedMs = sentMs
+    if (etcd.size.usedBytes >= quotaBytes / 2) halfFullMs = Math.min(halfFullMs, cluster.time.nowMs)
+    await cluster.advance(100)
+  }
+  t.ok(admittedMs - halfFullMs <= ETCD_LIMITS.spacePollMs + 100, 'takes stop at the next poll')
   await cluster.advance(2_500)
   t.same(await takeAll(q), ['LIMIT_REACHED'])
-  t.equal(Math.floor((10 * etcd.size.usedBytes) / QUOTA_BYTES), 5)
+  t.equal(Math.floor((10 * etcd.size.usedBytes) / quotaBytes), 5)
   t.match(
     leader.replica.usageRejection(() => false),
     /half of its quota.*--etcd-compact/,
