@@ -48,6 +48,7 @@ import type { AppliedState, MachineRef } from './state-machine.js'
 import { Ticks } from './ticks.js'
 import { ClockRateMonitor } from './time/clock-rate-monitor.js'
 import { DATE_LIMITS } from './time/member-clocks.js'
+import { PauseGuard } from './time/pause-guard.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
 const STUCK = "this member's disk is not responding; nothing was executed"
@@ -66,6 +67,7 @@ export class ReplicaLifecycle implements Replica {
   readonly #watchdog: StallWatchdog
   readonly #slowLeader: SlowLeaderDetector
   readonly #lag: ApplyLag
+  readonly #pauseGuard: PauseGuard
   readonly #stateLimits: StateLimits
   /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
@@ -101,6 +103,7 @@ export class ReplicaLifecycle implements Replica {
     this.#watchdog = new StallWatchdog(nowMs, (error) => this.#die(error), deps.log.timeoutScale)
     this.#slowLeader = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs, deps.log.timeoutScale)
+    this.#pauseGuard = new PauseGuard(deps.log, nowMs)
     this.#applier = new Applier(deps, {
       onRegistered: () => {
         this.#registeredMs = this.#clock.monotonicMs()
@@ -280,6 +283,9 @@ export class ReplicaLifecycle implements Replica {
   get leads(): boolean {
     return this.#applier.draws.leads
   }
+  mayBeDeposed(nowMs: number): boolean {
+    return this.#pauseGuard.mayBeDeposed(nowMs)
+  }
   draw(reports: readonly UsageReport[], wants: readonly Want[]): number {
     if (this.#applier.format < QUOTA_FORMAT) throw new Error('cannot draw before every member supports quotas')
     return this.#applier.draws.draw(reports, wants)
@@ -321,6 +327,7 @@ export class ReplicaLifecycle implements Replica {
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
+    this.#pauseGuard.tick(nowMs)
     const { appliedIndex, peerHealth } = this.#applier
     this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, peerHealth.appliedMax), this.latencyMs)
     if (this.#stuck) this.#applier.abandon()

@@ -134,6 +134,11 @@ export interface Replica {
   /** Whether this member believes that it is the leader. Cheaper than `status`. */
   readonly leads: boolean
   /**
+   * This member led when its process was paused, and has not yet confirmed that it still does. Until then it must decide
+   * nothing from its memory alone.
+   */
+  mayBeDeposed(nowMs: number): boolean
+  /**
    * Requests quota tokens from the leader, and reports the use of earlier allotments. The draw is resent until it is
    * applied, executes once, and its result goes to `onDrawn`. Returns its sequence number. Throws if another draw is in
    * flight or this process is not registered yet.

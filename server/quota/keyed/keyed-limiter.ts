@@ -90,7 +90,7 @@ export class KeyedLimiter {
 
   /** The fast path: takes directly from the bucket. Returns null on a follower, or if the key's account is in use. */
   takeLocally(view: QuotaView, item: TakeItem, nowMs: number): KeyResult | null {
-    if (!this.#deps.replica.leads || !this.#accounts.isIdle(item)) return null
+    if (!this.#decides(nowMs) || !this.#accounts.isIdle(item)) return null
     const { cost, plan } = item
     return this.waiters.queues.take(view, item.key!, { least: cost, wanted: cost, returned: 0, plan }, nowMs)
   }
@@ -134,7 +134,7 @@ export class KeyedLimiter {
 
   /** On the leader, moves the tokens that a request needs into its key accounts. The request must be first in line. */
   fetchLocally(request: TokenRequest, nowMs: number): void {
-    if ((request.awaiting & AWAITING.keys) === 0 || !this.#deps.replica.leads) return
+    if ((request.awaiting & AWAITING.keys) === 0 || !this.#decides(nowMs)) return
     for (const { account, tokens, least } of request.needs) {
       if (!(account instanceof KeyAccount) || account.freeAt(nowMs) >= tokens) continue
       this.#requests.fetchLocally(account, Math.max(1, least - account.free), tokens - account.free, nowMs)
@@ -151,10 +151,10 @@ export class KeyedLimiter {
 
   /** Sends, resends and times out requests to the leader. Called periodically while the member has quota activity. */
   tick(nowMs: number): void {
-    const { pending, replica } = this.#deps
+    const { pending } = this.#deps
     this.#adjustments.tick(nowMs)
     this.#requests.checkInFlight(pending, nowMs)
-    if (replica.leads) this.#serveAsLeader(nowMs)
+    if (this.#decides(nowMs)) this.#serveAsLeader(nowMs)
     else this.#requests.send(pending, nowMs)
   }
 
@@ -177,6 +177,12 @@ export class KeyedLimiter {
     this.#firstSync.close()
     this.#sync.close(nowMs)
     await this.#persistence.close(nowMs)
+  }
+
+  /** Whether this member's buckets are the ones to charge. */
+  #decides(nowMs: number): boolean {
+    const { replica } = this.#deps
+    return replica.leads && !replica.mayBeDeposed(nowMs)
   }
 
   /** Serves the requests that were waiting for a leader when this member became it. */

@@ -147,9 +147,9 @@ export class LeaderRequests {
     this.#replica.sendToPeer(to, message)
   }
 
-  /** Serves a follower's request. Ignores it unless this member is the leader. */
+  /** Serves a follower's request. Ignores it unless this member knows that it is the leader. */
   handleRequest(from: PeerId, { seq, requests }: KeyRequestMessage, nowMs: number): void {
-    if (!this.#replica.leads) return
+    if (!this.#replica.leads || this.#replica.mayBeDeposed(nowMs)) return
     const cached = this.#lastResponses.get(from)
     if (cached?.seq === seq) {
       this.#replica.sendToPeer(from, cached.message)

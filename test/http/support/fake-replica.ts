@@ -112,6 +112,10 @@ export class FakeReplica implements Replica {
   sealedMs = 0
   appliedAtMs = 0
 
+  mayBeDeposed(): boolean {
+    return false
+  }
+
   get inFlight(): number {
     return this.submitted.length
   }

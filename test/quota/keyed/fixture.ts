@@ -78,6 +78,9 @@ class FakeReplica implements Peering, Drawing {
   get leads(): boolean {
     return this.#cluster.leader === this.peer
   }
+  mayBeDeposed(): boolean {
+    return false
+  }
   get status() {
     return { term: this.#cluster.term, self: this.peer }
   }

@@ -207,7 +207,7 @@ export class KeyWaiters {
       this.#heardMs = nowMs
       this.#onServe(nowMs)
       while (this.#unsent.size > 0) for (const row of this.#nextRows()) this.queues.submit(link, row, nowMs)
-      this.queues.serve(nowMs)
+      if (!replica.mayBeDeposed(nowMs)) this.queues.serve(nowMs)
       this.#followers.flush()
       this.#deliver(link.results.splice(0), nowMs)
     } else if (link !== null) {

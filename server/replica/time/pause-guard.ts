@@ -1,0 +1,39 @@
+/**
+ * Detects that a leader's process has been paused for long enough to be replaced. Election timeouts do not count a
+ * pause, so such a leader steps down only when it reads its peers' messages, which may come after the clients' requests.
+ */
+import type { ReplicatedLog } from '../../log/index.js'
+import { REPLICA_LIMITS } from '../limits.js'
+
+export class PauseGuard {
+  readonly #log: ReplicatedLog
+  readonly #pauseMs: number
+  #tickedMs: number
+  /** Read barriers that were started after a pause, and have not ended. */
+  #barriers = 0
+
+  constructor(log: ReplicatedLog, nowMs: number) {
+    this.#log = log
+    this.#pauseMs = log.timeoutScale * REPLICA_LIMITS.stallMsMax
+    this.#tickedMs = nowMs
+  }
+
+  /** See `Replica.mayBeDeposed`. */
+  mayBeDeposed(nowMs: number): boolean {
+    return this.#barriers > 0 || this.#hasJustResumed(nowMs)
+  }
+
+  tick(nowMs: number): void {
+    if (this.#hasJustResumed(nowMs)) {
+      this.#barriers++
+      // If the barrier fails, there is no quorum, and the log's own timeouts end the leadership.
+      const ended = () => this.#barriers--
+      this.#log.readBarrier().then(ended, ended)
+    }
+    this.#tickedMs = nowMs
+  }
+
+  #hasJustResumed(nowMs: number): boolean {
+    return nowMs - this.#tickedMs >= this.#pauseMs && this.#log.leading && this.#log.status.peers.length > 1
+  }
+}

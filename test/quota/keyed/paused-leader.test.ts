@@ -1,0 +1,51 @@
+/** A leader that resumes from a pause decides no per-key take until it knows that it still leads. */
+import { OK } from '@leasehold/protocol'
+import t from '#tap'
+import { Cluster } from '../../etcd/support/cluster.js'
+import { ModelCluster } from '../../etcd/support/model-cluster.js'
+import { raftEngine } from '../../support/memory-member.js'
+import { Allowances, type Caller } from '../allowances/fixture.js'
+
+const ENGINES = {
+  Raft: () => new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3) }),
+  etcd: () => new ModelCluster(),
+}
+const TWO_A_DAY = { bandwidths: [{ tokens: 2, perMs: 86_400_000 }] }
+const admitted = (callers: readonly Caller[]): number => callers.filter(({ result }) => result!.code === OK).length
+
+for (const [engine, create] of Object.entries(ENGINES)) {
+  for (const [kind, options] of Object.entries({ takes: {}, 'waiting takes': { waitMs: 1_000 } }))
+    t.test(`${engine}: ${kind} that arrive during the pause of a deposed leader get no second burst`, async (t) => {
+      const cluster = create()
+      t.teardown(() => cluster.close())
+      const q = new Allowances(await cluster.start(3))
+      await q.set(TWO_A_DAY)
+      const [old, at, follower] = [cluster.leader, q.leader, q.follower]
+      const takeThree = (at: number) => [1, 2, 3].map(() => q.start(1, { at, ...options }))
+      old.freeze(5_000)
+      let late: Caller[] = []
+      old.clock.run(() => {
+        late = takeThree(at)
+      })
+      await cluster.advance(2_500)
+      const early = takeThree(follower)
+      await cluster.advance(2_000)
+      t.strictSame([admitted(early), late], [2, []])
+      await cluster.advance(2_500)
+      t.strictSame([late.length, admitted(late)], [3, 0])
+    })
+
+  t.test(`${engine}: a leader that survives a pause admits takes again`, async (t) => {
+    const cluster = create()
+    t.teardown(() => cluster.close())
+    const q = new Allowances(await cluster.start(3))
+    await q.set(TWO_A_DAY)
+    const { leader } = cluster
+    const at = q.leader
+    const callers: Caller[] = []
+    for (const member of cluster.members) member.freeze(400)
+    leader.clock.run(() => callers.push(q.start(1, { at }), q.start(1, { at, key: 'other', waitMs: 1_000 })))
+    await cluster.advance(700)
+    t.strictSame([cluster.leader.name, admitted(callers)], [leader.name, 2])
+  })
+}
