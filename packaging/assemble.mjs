@@ -88,17 +88,20 @@ export function assembleWorkspace(name, into) {
 
 /**
  * Minifies the CommonJS modules that have no ES twin, which only the embedded server uses. It keeps the names of files
- * and public methods, for stack traces, and the syntax in which Node finds a module's exports.
+ * and public methods, for stack traces, and the syntax in which Node finds a module's exports. The protocol's other
+ * modules stay readable, and lose only a redundant list of their exports.
  */
 function minifyEmbedded(into) {
   const { transformSync } = createRequire(join(ROOT, 'console/package.json'))('esbuild')
   const paths = readdirSync(join(into, 'cjs'), { recursive: true })
-  for (const path of paths.filter(
-    (path) => /^(?:server|protocol)\b.*\.js$/.test(path) && !existsSync(join(into, path)),
-  )) {
+  for (const path of paths.filter((path) => /^(?:server|protocol)\b.*\.js$/.test(path))) {
     const file = join(into, 'cjs', path)
     // The compiler lists a module's exports a second time, before it assigns them.
     const source = readFileSync(file, 'utf8').replace(/^(?:exports\.\w+ = )+void 0;\n/gm, '')
+    if (existsSync(join(into, path))) {
+      writeFileSync(file, source)
+      continue
+    }
     // Node recognizes `export *` by the name of the compiler's helper, and other re-exports by their exact syntax.
     const names = source.includes('__exportStar') ? {} : { format: 'cjs', minifyIdentifiers: true }
     const minifySyntax = !source.includes('enumerable: true')
