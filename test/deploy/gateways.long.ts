@@ -11,6 +11,8 @@ import { SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
 
+type Started = Awaited<ReturnType<typeof startCluster>>
+
 const NAMES = ['n1', 'n2', 'n3'] as const
 const LIMIT = ['--per-key', '--rate', '2/day', '--plan', 'pro=1000/day']
 
@@ -106,12 +108,21 @@ async function checkOutage(t: Test, port: number, closedStatuses: readonly numbe
   }
 }
 
+/** A follower applies a change slightly after it is acknowledged, so this waits with a linearizable read at each. */
+async function setQuota(t: Test, { cluster, cli }: Started, quota: string, ...flags: string[]): Promise<void> {
+  t.match(await cli('quota', 'set', quota, ...LIMIT, ...flags), { code: 0 })
+  const path = `/v1/quotas/${encodeURIComponent(quota)}`
+  for (const member of NAMES)
+    await eventually(async () => (await send(Number(new URL(cluster.url(member)).port), path)).status === 200)
+}
+
 const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
 for (const name of GATEWAYS)
   t.test(`${name} is installed`, { skip: installed.includes(name) ? false : programsMissing(name) }, async () => {})
 
 t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
-  const { cluster, memberPorts, cli } = await startCluster(t, ...NAMES)
+  const started = await startCluster(t, ...NAMES)
+  const { cluster, memberPorts } = started
   const get = (member: string, path: string) => send(Number(new URL(cluster.url(member)).port), path)
   const upstreams = { memberPorts, backendPort: await startEcho(t, 200), secret: SECRET }
   const ports = new Map<GatewayName, number>()
@@ -128,7 +139,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
     const status = name === 'traefik' ? 404 : 500
     t.same(statuses(await fourRequests(() => send(port, '/'))), Array(4).fill(status))
   })
-  for (const quota of ['api/by-key', 'api/by-address']) t.match(await cli('quota', 'set', quota, ...LIMIT), { code: 0 })
+  for (const quota of ['api/by-key', 'api/by-address']) await setQuota(t, started, quota)
   await each('a wrong secret is an error, even when failing open', async (t, name) => {
     const port = await startGateway(t, name, { ...upstreams, secret: 'w'.repeat(32) })
     t.equal((await send(port, '/')).status, name === 'traefik' ? 401 : 500)
@@ -147,7 +158,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   await each('the configuration of 0.3.0 still limits', async (t, name) =>
     checkLimits(t, name, await startGateway(t, name, upstreams, { released: true }), failedOpen),
   )
-  t.match(await cli('quota', 'set', 'api/by-key', ...LIMIT, '--allowance', '1000/month'), { code: 0 })
+  await setQuota(t, started, 'api/by-key', '--allowance', '1000/month')
   await each('the headers of every limit are passed on', checkHeaders)
   await t.test('a rolling restart fails no request', { timeout: 300_000 }, async (t) => {
     const targets: [string, number][] = []
@@ -181,7 +192,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   })
 
   // A check that is retried while it is in the log would hold two tokens for a moment.
-  t.match(await cli('quota', 'set', 'api/by-key', ...LIMIT), { code: 0 })
+  await setQuota(t, started, 'api/by-key')
   const { leader } = await cluster.body('n1')
   const [second, third] = NAMES.filter((member) => member !== leader)
   await cluster.kill(leader!)
