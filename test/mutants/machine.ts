@@ -50,7 +50,7 @@ export const machineMutants: readonly Mutant[] = [
     violates: 'each waiter is settled once',
     find: 'state.waiters.remove(chosen)\nreturn chosen',
     replace: 'return chosen',
-    tests: ['test/machine/property.long.ts'],
+    tests: ['test/machine/property.soak.ts'],
   },
   {
     name: 'machine: admission ignores the slots of the current holders',
@@ -110,21 +110,21 @@ export const machineMutants: readonly Mutant[] = [
     replace:
       'if (record.scope.records.current.size === 0 && record.scope.mark !== null) this.#scopes.sweepOne()\n' +
       'this.#scopes.removeIfUnused(record.scope)',
-    tests: ['test/machine/idempotency.test.ts', 'test/machine/property.long.ts'],
+    tests: ['test/machine/idempotency.test.ts', 'test/machine/property.soak.ts'],
   },
   {
     name: 'machine: a fencing token matches under any lease name',
     violates: 'a fencing token identifies a grant only under its own lease name',
     find: 'if (lease?.name !== name) {',
     replace: 'if (lease === undefined) {',
-    tests: ['test/machine/lease.test.ts', 'test/machine/property.long.ts'],
+    tests: ['test/machine/lease.test.ts', 'test/machine/property.soak.ts'],
   },
   {
     name: 'machine: a grant found by fencing token is not checked for expiry',
     violates: 'an expired grant cannot be renewed, even before it is swept',
     find: '} else if (isOver(state, lease)) {',
     replace: '} else if (isOver(state, lease) && token < 0) {',
-    tests: ['test/machine/lease.test.ts', 'test/machine/property.long.ts', 'test/machine/waiting.test.ts'],
+    tests: ['test/machine/lease.test.ts', 'test/machine/property.soak.ts', 'test/machine/waiting.test.ts'],
   },
   {
     name: 'machine: a renewal from before a revoke is applied on reload',
@@ -138,20 +138,20 @@ export const machineMutants: readonly Mutant[] = [
     violates: 'a batch is executed at most once',
     find: 'entry.batch <= member.batch) return false',
     replace: 'entry.batch < member.batch) return false',
-    tests: ['test/machine/members.test.ts', 'test/machine/property.long.ts'],
+    tests: ['test/machine/members.test.ts', 'test/machine/property.soak.ts'],
   },
   {
     name: 'machine: a batch from another incarnation is executed',
     violates: 'only batches from the current incarnation of a member are executed',
     find: 'member === undefined || member.incarnation !== entry.incarnation ||',
     replace: 'member === undefined ||',
-    tests: ['test/machine/members.test.ts', 'test/machine/property.long.ts'],
+    tests: ['test/machine/members.test.ts', 'test/machine/property.soak.ts'],
   },
   {
     name: 'machine: the last batch number is lost on reload',
     violates: 'the last batch number survives a reload, even if nothing else changed',
     find: 'member.batch = entry.batch\nthis.table.touch(member)',
     replace: 'member.batch = entry.batch',
-    tests: ['test/machine/members.test.ts', 'test/machine/property.long.ts'],
+    tests: ['test/machine/members.test.ts', 'test/machine/property.soak.ts'],
   },
 ]

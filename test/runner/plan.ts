@@ -71,13 +71,13 @@ const SHARED: Readonly<Record<string, readonly string[]>> = {
   [COVERING]: ['machine', 'protocol', 'tls'],
 }
 
-export const isLong = (file: string): boolean => file.endsWith('.long.ts')
+export const isLong = (file: string): boolean => !file.endsWith('.test.ts')
 export const compiled = (file: string): string => file.replace(/^test\/(.*)\.ts$/, 'test/dist/$1.js')
 
 /** Lists the test files, from the sources: the output may still contain deleted ones. */
 export function testFiles(): string[] {
   return readdirSync('test', { recursive: true, encoding: 'utf8' })
-    .filter((path) => /^(?!dist\/).*\.(?:test|long)\.ts$/.test(path))
+    .filter((path) => /^(?!dist\/).*\.(?:test|long|soak)\.ts$/.test(path))
     .map((path) => `test/${path}`)
     .sort()
 }

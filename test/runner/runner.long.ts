@@ -20,7 +20,7 @@ t.test('the plan has every file once, and every rule applies to a file', async (
   const all = testFiles()
   const planned = plan(all).flatMap(({ files }) => files)
   t.strictSame(planned.sort(), all)
-  const unused = RULES.filter(({ prefix }) => !all.some((file) => file.startsWith(prefix) && file.endsWith('.long.ts')))
+  const unused = RULES.filter(({ prefix }) => !all.some((file) => file.startsWith(prefix) && !file.endsWith('.test.ts')))
   t.strictSame(unused, [])
 })
 
@@ -56,14 +56,14 @@ t.test('background jobs wait for each other, and delay no other job', async (t) 
   const background = Array.from({ length: BACKGROUND_JOBS + 2 }, (_, at) => `test/simulation/${at}.long.ts`)
   const starts: string[] = []
   let [running, runningMax] = [0, 0]
-  await schedule(plan([...background, 'test/deploy/pods.long.ts']), async ({ name }) => {
+  await schedule(plan([...background, 'test/deploy/pods.soak.ts']), async ({ name }) => {
     starts.push(name)
     if (!background.includes(name)) return
     runningMax = Math.max(runningMax, ++running)
     await setImmediate()
     running--
   })
-  t.strictSame(starts, background.toSpliced(BACKGROUND_JOBS, 0, 'test/deploy/pods.long.ts'))
+  t.strictSame(starts, background.toSpliced(BACKGROUND_JOBS, 0, 'test/deploy/pods.soak.ts'))
   t.strictSame({ running, runningMax }, { running: 0, runningMax: BACKGROUND_JOBS })
 })
 

@@ -7,7 +7,7 @@
  * | `sh`           | runs in the page's shell, and must exit 0                                                     |
  * | `sh server`    | runs in a second shell until it serves. Without one, the page gets a default server           |
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
- * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.long.ts                    |
+ * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.soak.ts                    |
  * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |

@@ -86,7 +86,7 @@ const KINDS: Readonly<Record<string, Record<string, Allowed>>> = {
   Job: { spec: JOB },
   // The test triggers it, and evicts no pod.
   CronJob: { spec: { ...any('schedule', 'concurrencyPolicy', 'startingDeadlineSeconds'), jobTemplate: { spec: JOB } } },
-  // Not enforced: kubernetes.long.ts checks them against a real API server.
+  // Not enforced: kubernetes.soak.ts checks them against a real API server.
   Role: { rules: true },
   RoleBinding: any('roleRef', 'subjects'),
   PodDisruptionBudget: { spec: true },

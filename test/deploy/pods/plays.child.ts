@@ -1,4 +1,4 @@
-/** Plays the life of one shape of the chart, named in the first argument. `pods.long.ts` starts it in isolation. */
+/** Plays the life of one shape of the chart, named in the first argument. `pods.soak.ts` starts it in isolation. */
 import { readdirSync, rmSync } from 'node:fs'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import type { Body } from '#server/cli/api/bodies.js'

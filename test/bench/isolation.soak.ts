@@ -1,4 +1,4 @@
-/** Runs one scenario end to end. Those that need an idle machine are in smoke.long.ts. */
+/** Runs one scenario end to end. Those that need an idle machine are in smoke.soak.ts. */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runIsolated } from '#bench/system/isolate.js'

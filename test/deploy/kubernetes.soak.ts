@@ -172,7 +172,7 @@ async function checkShape(t: Test, { release, values, members }: Shape, namespac
   )
 }
 
-/** What only a real Helm can show: its lookups, and which hooks a rollback runs. `pods.long.ts` runs the members. */
+/** What only a real Helm can show: its lookups, and which hooks a rollback runs. `pods.soak.ts` runs the members. */
 async function checkScaling(t: Test): Promise<void> {
   const namespace = 'scaling'
   const helm = (...args: string[]) => plane.helm([...args, '--namespace', namespace], JSON.stringify(REQUIRED_VALUES))
