@@ -6,8 +6,8 @@
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 
-/** The ranges lie above common service ports and below 32,768, where Linux's ephemeral ports start. */
-const FIRST = 10_000
+/** The ranges lie above 10,080, the last port that `fetch` blocks, and below 32,768, where Linux's ephemeral ports start. */
+const FIRST = 10_100
 const PORTS_PER_PROCESS = 40
 const PROCESSES = 550
 const TRIES = 20

@@ -1,15 +1,19 @@
 /** A cluster of real server processes, of any size and on either engine. They are killed when the test ends. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
 import { inProcess, type Outcome, type Started, scratch, startLeasehold } from './process.js'
+import { HANG_MS, waitFor } from './until.js'
+
+/** The longest election timeout that a server accepts, so that a busy machine does not depose a leader. */
+export const STABLE_LEADER = { LEASEHOLD_ELECTION_TIMEOUT: '2s' } as const
 
 export interface ClusterBody {
   readonly clusterId: string
   readonly leader: string | null
   readonly term: number
+  readonly commitIndex: number
   readonly waiters: number
   readonly members: readonly {
     readonly id: string
@@ -29,6 +33,8 @@ export interface ProcessClusterOptions {
   readonly env?: (name: string) => Record<string, string>
   /** The endpoints of etcd. Without them, members use built-in Raft. */
   readonly etcd?: readonly string[]
+  /** Keeps the product's election timeout instead of STABLE_LEADER's, for tests that measure a failover. */
+  readonly defaultElectionTimeout?: boolean
 }
 
 interface StartOptions {
@@ -117,48 +123,60 @@ export class ProcessCluster {
   }
 
   #spawn(name: string, args: readonly string[]): Started {
-    const started = startLeasehold(['serve', '--name', name, ...args], this.options.env?.(name), this.options)
+    const env = { ...(!this.options.defaultElectionTimeout && STABLE_LEADER), ...this.options.env?.(name) }
+    const started = startLeasehold(['serve', '--name', name, ...args], env, this.options)
     this.running.set(name, started)
     return started
   }
 
+  #get(name: string, path: string): Promise<Response> {
+    return fetch(`${this.url(name)}${path}`, { headers: this.headers, signal: AbortSignal.timeout(HANG_MS) })
+  }
+
   async body(name: string): Promise<ClusterBody> {
-    const response = await fetch(`${this.url(name)}/v1/cluster`, { headers: this.headers })
+    const response = await this.#get(name, '/v1/cluster')
     if (!response.ok) throw new Error(`${name} returned ${response.status}`)
     return (await response.json()) as ClusterBody
   }
 
   /** Runs `leasehold cluster ...` at a member, retrying while the leader is new or a learner is behind. */
-  async change(at: string, ...args: string[]): Promise<ClusterBody> {
-    for (;;) {
+  change(at: string, ...args: string[]): Promise<ClusterBody> {
+    return waitFor(`${at} accepts cluster ${args.join(' ')}`, async () => {
       const { code, out, err } = await inProcess(['cluster', ...args, '--url', this.url(at), '--json'])
-      if (code === 0) return JSON.parse(out) as ClusterBody
-      if (!out.includes('MEMBERSHIP_CONFLICT')) throw new Error(`cluster ${args.join(' ')}: ${err}`)
-      await sleep(100)
-    }
+      if (code !== 0 && !out.includes('MEMBERSHIP_CONFLICT')) throw new Error(`cluster ${args.join(' ')}: ${err}`)
+      return code === 0 && (JSON.parse(out) as ClusterBody)
+    })
   }
 
   /** Polls the member's cluster status until it matches. */
-  async until(name: string, matches: (body: ClusterBody) => boolean): Promise<ClusterBody> {
-    for (;;) {
+  until(name: string, matches: (body: ClusterBody) => boolean, condition = `matches ${matches}`): Promise<ClusterBody> {
+    return waitFor(`${name} ${condition}`, async () => {
       const body = await this.body(name).catch(() => null)
-      if (body !== null && matches(body)) return body
-      await sleep(25)
-    }
+      return body !== null && matches(body) && body
+    })
   }
 
-  async #ready(name: string): Promise<void> {
-    while (!(await fetch(`${this.url(name)}/readyz`)).ok) await sleep(25)
-  }
-
-  /** Waits until all of these members are ready and agree on the leader. Returns the leader. */
+  /** Waits until all of these members are ready and agree on a leader that has not been killed. Returns the leader. */
   async settled(...names: string[]): Promise<string> {
     await Promise.all(names.map((name) => this.process(name).waitForOutput('"event":"serving"')))
-    const [first] = await Promise.all(names.map((name) => this.until(name, ({ leader }) => leader !== null)))
-    const { leader } = first!
-    await Promise.all(names.map((name) => this.until(name, (body) => body.leader === leader)))
     // A member rejects requests until its incarnation is registered, even if it knows the leader.
-    await Promise.all(names.map((name) => this.#ready(name)))
-    return leader!
+    const leaderIfReady = async (name: string) =>
+      (await this.#get(name, '/readyz')).ok ? (await this.body(name)).leader : null
+    return waitFor(`${names.join(', ')} are ready and agree on the leader`, async () => {
+      const [leader, ...others] = await Promise.all(names.map((name) => leaderIfReady(name).catch(() => null)))
+      return leader && this.running.has(leader) && others.every((other) => other === leader) && leader
+    })
+  }
+
+  /** Waits until these members, or by default all running ones, have applied every change committed so far. */
+  async applied(...names: string[]): Promise<void> {
+    const members = names.length > 0 ? names : [...this.running.keys()]
+    const leader = await this.settled(...members)
+    const bodies = await Promise.all([leader, ...members].map((name) => this.body(name)))
+    const index = Math.max(...bodies.map(({ commitIndex }) => commitIndex))
+    for (const name of members) {
+      const hasApplied = (body: ClusterBody) => (body.members.find(({ id }) => id === name)?.appliedIndex ?? 0) >= index
+      await this.until(name, hasApplied, `has applied entry ${index}`)
+    }
   }
 }

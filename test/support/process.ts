@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dispatch } from '@leasehold/server/cli'
 import type { Test } from 'tap'
+import { HANG_MS } from './until.js'
 
 export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
 
@@ -25,7 +26,7 @@ export interface Started {
   /** The output so far. */
   out(): string
   err(): string
-  /** Resolves once the text appears on stdout or stderr. Rejects if the process exits first. */
+  /** Resolves once the text appears on stdout or stderr. Rejects if the process exits first, or after HANG_MS. */
   waitForOutput(text: string | RegExp): Promise<RegExpExecArray>
   readonly done: Promise<Outcome>
 }
@@ -68,10 +69,11 @@ export function startLeasehold(args: readonly string[], env: Env = {}, launch: L
         }
       }
       changed.add(check)
-      void done.then(() => {
-        changed.delete(check)
-        reject(new Error(`exited without printing ${pattern}: ${out()}${err()}`))
-      })
+      const fail = (reason: string) => {
+        if (changed.delete(check)) reject(new Error(`${reason} without printing ${pattern}: ${out()}${err()}`))
+      }
+      void done.then(() => fail('exited'))
+      setTimeout(fail, HANG_MS, `ran for ${HANG_MS / 1_000} s`).unref()
       check()
     })
   }
