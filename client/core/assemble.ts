@@ -109,16 +109,12 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     awaitsPush: () => calls.awaitsPush || revocations.active || streams?.hasPools() === true,
     isIdle: () => calls.idle && !revocations.active,
     hasCalls: () => calls.size > 0,
+    isFailoverCostly: () => calls.failoverCostly,
     isAttached: () => calls.attached,
     rejected: (code, detail) => calls.failAll(code, detail, authRetryWindow.isRetryable(code)),
     clusterId: () => session.clusterId,
   }
-  const hello = (): Hello => ({
-    clientName: name,
-    sessionId: session.id,
-    lowestUnanswered: session.lowest,
-    credential: config.credential(),
-  })
+  const hello = () => helloOf(config, session)
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(name))
   const { seed } = session
   const connections = new ConnectionManager({ environment, endpoints, seed, preferLeader, hello, listener, stats })
@@ -165,4 +161,8 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
       revocations.remove(grant)
     },
   }
+}
+
+function helloOf(config: Setup['config'], { id, lowest }: Session): Hello {
+  return { clientName: config.name, sessionId: id, lowestUnanswered: lowest, credential: config.credential() }
 }

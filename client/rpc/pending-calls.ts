@@ -169,6 +169,15 @@ export class PendingCalls implements CallTable {
     return this.#reserved.size > 0 || this.awaitsPush
   }
 
+  /** Whether a take is in flight, which may be charged twice if it is resent, or a call that may not be resent. */
+  get failoverCostly(): boolean {
+    for (const call of this.#byId.values()) {
+      if (call.state !== STATE.sent && call.state !== STATE.queued) continue
+      if (call.op === OP.take || this.#deps.retryController.isSingleAttempt(call)) return true
+    }
+    return false
+  }
+
   /** Whether nothing is pending except pool subscriptions. */
   get idle(): boolean {
     if (this.#keepAlive.hasWaiters) return false
@@ -241,7 +250,7 @@ export class PendingCalls implements CallTable {
     }
     if (call.state === STATE.sent || call.state === STATE.queued) {
       const { attemptMs, connections, retryController } = this.#deps
-      connections.probe(call.op === OP.take || retryController.isSingleAttempt(call))
+      connections.probe()
       if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
         this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + PING_AGAIN_MS))
         return

@@ -30,7 +30,7 @@ import {
 } from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
 import { LeaderFinder } from './leader-finder.js'
-import { PATIENT_SILENCE_MS, PING_DELAY_MS } from './round-trips.js'
+import { PING_DELAY_MS } from './round-trips.js'
 
 /** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
 const HANDSHAKE_MS_MAX = 3_000
@@ -89,6 +89,8 @@ export interface ConnectionListener {
   /** Whether nothing is pending except pool subscriptions, so that reconnecting is not urgent. */
   isIdle(): boolean
   hasCalls(): boolean
+  /** Whether leaving the member would harm a call in flight. */
+  isFailoverCostly(): boolean
   /** Whether a watch is open, or a request is queued on the cluster. */
   isAttached(): boolean
   /** The cluster rejected this client, and a retry would be rejected too. */
@@ -285,10 +287,10 @@ export class ConnectionManager {
     return this.#current?.roundTrips.pingDelayMs ?? PING_DELAY_MS.max
   }
 
-  /** Pings the member because a reply is overdue. `patient`: see {@link PATIENT_SILENCE_MS}. */
-  probe(patient: boolean): void {
+  /** Pings the member because a reply is overdue. */
+  probe(): void {
     const { pingDelayMs } = this
-    this.#current?.probe(RECENT_SHARE * pingDelayMs, patient ? PATIENT_SILENCE_MS - pingDelayMs : 0)
+    this.#current?.probe(RECENT_SHARE * pingDelayMs, { unansweredMs: pingDelayMs })
   }
 
   /** Pings a silent member periodically for as long as the client is waiting for a push. */
@@ -297,7 +299,7 @@ export class ConnectionManager {
     this.#pingTimer = this.#deps.environment.clocks.after(PING_EVERY_MS, () => {
       this.#pingTimer = null
       if (!this.#deps.listener.awaitsPush()) return
-      this.#current?.probe(PING_EVERY_MS, IDLE_PONG_MS_MIN)
+      this.#current?.probe(PING_EVERY_MS, { timeoutMsMin: IDLE_PONG_MS_MIN })
       this.startPinging()
     })
   }
@@ -421,6 +423,7 @@ export class ConnectionManager {
     },
     pushes: (pushes) => this.#deps.listener.pushes(pushes),
     poolFrame: (frame) => this.#deps.listener.poolFrame(frame),
+    isFailoverCostly: () => this.#deps.listener.isFailoverCostly(),
     unresponsive: (connection) => {
       if (connection === this.#current) this.failOver(`${connection.endpoint.url} does not answer`)
     },

@@ -23,7 +23,7 @@ import {
 import type { Clocks, Timer } from '../time/clocks.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
-import { RoundTrips } from './round-trips.js'
+import { COSTLY_FAILOVER_SILENCE_MS, RoundTrips } from './round-trips.js'
 import type { Dial, Socket } from './socket.js'
 
 /** The handshake timeout, counted from the dial, while there are other endpoints to try. */
@@ -45,6 +45,8 @@ export interface ConnectionOwner {
   pushes(pushes: readonly Push[]): void
   /** A pool's map or worker states, not yet decoded. */
   poolFrame(frame: Uint8Array): void
+  /** See {@link COSTLY_FAILOVER_SILENCE_MS}. */
+  isFailoverCostly(): boolean
   /** A ping has timed out. */
   unresponsive(connection: Connection): void
   /** The member has sent something after `unresponsive`. */
@@ -138,8 +140,11 @@ export class Connection {
     this.#socket.hold(on)
   }
 
-  /** Pings the member, unless it has sent something within the last `sinceMs`. Waits at least `timeoutMsMin`. */
-  probe(sinceMs: number, timeoutMsMin = 0): void {
+  /**
+   * Pings the member, unless it has sent something within the last `sinceMs`. Waits at least `timeoutMsMin`.
+   * `unansweredMs` is how long a request has already waited.
+   */
+  probe(sinceMs: number, { unansweredMs = 0, timeoutMsMin = 0 }): void {
     const { clocks } = this.#environment
     const nowMs = clocks.monotonicMs()
     if (this.#state !== 'open' || this.#pinged || nowMs - this.#receivedMs < sinceMs) return
@@ -147,10 +152,10 @@ export class Connection {
     this.#askedMs = nowMs
     this.#socket.ping()
     const timeoutMs = Math.max(this.roundTrips.pongTimeoutMs, timeoutMsMin)
+    const extraMs = COSTLY_FAILOVER_SILENCE_MS - unansweredMs - timeoutMs
     this.#afterSilence(timeoutMs, () => {
-      this.#afterSilence(DEAD_MS - timeoutMs, () => this.#fail(`${this.endpoint.url} does not answer`))
-      this.#unresponsive = true
-      this.#owner.unresponsive(this)
+      if (extraMs <= 0 || !this.#owner.isFailoverCostly()) this.#pingTimedOut(timeoutMs)
+      else this.#afterSilence(extraMs, () => this.#pingTimedOut(timeoutMs + extraMs))
     })
   }
 
@@ -182,6 +187,12 @@ export class Connection {
   #handshakeTimedOut(waitedMs: number): void {
     this.endpoint.timedOut = true
     this.#fail(`${this.endpoint.url} did not complete the handshake within ${waitedMs} ms`)
+  }
+
+  #pingTimedOut(waitedMs: number): void {
+    this.#afterSilence(DEAD_MS - waitedMs, () => this.#fail(`${this.endpoint.url} does not answer`))
+    this.#unresponsive = true
+    this.#owner.unresponsive(this)
   }
 
   #after(delayMs: number, task: () => void): void {

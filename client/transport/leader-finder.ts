@@ -182,6 +182,7 @@ export class LeaderFinder {
       ended: failed,
       replies: ignore,
       poolFrame: ignore,
+      isFailoverCostly: () => false,
       unresponsive: ignore,
       recovered: ignore,
       rejected: ignore,

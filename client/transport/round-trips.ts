@@ -11,10 +11,10 @@ export const PING_DELAY_MS = { min: 50, max: 250 } as const
  */
 const PONG_TIMEOUT_MS = { min: 200, max: 500 } as const
 /**
- * The shortest silence after which the client leaves a member if that harms the overdue call: a resent take may be
+ * The shortest silence after which the client leaves a member if that harms a call in flight: a resent take may be
  * charged twice, and a single attempt fails.
  */
-export const PATIENT_SILENCE_MS = 500
+export const COSTLY_FAILOVER_SILENCE_MS = 500
 /** A window ends once it has both this length and this many samples. The current and the previous one count. */
 const WINDOW = { ms: 2_000, samples: 8 } as const
 

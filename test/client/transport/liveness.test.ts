@@ -156,3 +156,19 @@ t.test('a single attempt that fails names the member that did not answer', async
   })
   await cluster.time.until(client.close())
 })
+
+t.test('a take gets its half second even if a lease call was overdue first', async (t) => {
+  for (const laterMs of [0, 20, 240]) {
+    const [cluster, client] = await connect(() => 0)
+    await cluster.time.advance(300)
+    cluster.used.freeze()
+    client.acquire('n').catch(() => {})
+    await cluster.time.advance(laterMs)
+    client.admit('api', 'key').catch(() => {})
+    await cluster.time.advance(499 - laterMs)
+    const during = cluster.dials
+    await cluster.time.advance(1)
+    t.strictSame([during, cluster.dials], [1, 2], `sent ${laterMs} ms later`)
+    await cluster.time.until(client.close())
+  }
+})
