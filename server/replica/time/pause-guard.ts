@@ -3,7 +3,6 @@
  * pause, so such a leader steps down only when it reads its peers' messages, which may come after the clients' requests.
  */
 import type { ReplicatedLog } from '../../log/index.js'
-import { REPLICA_LIMITS } from '../limits.js'
 
 export class PauseGuard {
   readonly #log: ReplicatedLog
@@ -14,7 +13,7 @@ export class PauseGuard {
 
   constructor(log: ReplicatedLog, nowMs: number) {
     this.#log = log
-    this.#pauseMs = log.timeoutScale * REPLICA_LIMITS.stallMsMax
+    this.#pauseMs = log.electionTimeoutMs
     this.#tickedMs = nowMs
   }
 

@@ -7,8 +7,9 @@ import { raftEngine } from '../../support/memory-member.js'
 import { Allowances, type Caller } from '../allowances/fixture.js'
 
 const ENGINES = {
-  Raft: () => new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3) }),
-  etcd: () => new ModelCluster(),
+  Raft: (electionTimeoutMs = 300) =>
+    new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3, electionTimeoutMs) }),
+  etcd: (electionTimeoutMs = 300) => Object.assign(new ModelCluster(), { setup: { electionTimeoutMs } }),
 }
 const TWO_A_DAY = { bandwidths: [{ tokens: 2, perMs: 86_400_000 }] }
 const admitted = (callers: readonly Caller[]): number => callers.filter(({ result }) => result!.code === OK).length
@@ -33,6 +34,25 @@ for (const [engine, create] of Object.entries(ENGINES)) {
       t.strictSame([admitted(early), late], [2, []])
       await cluster.advance(2_500)
       t.strictSame([late.length, admitted(late)], [3, 0])
+    })
+
+  for (const [electionTimeoutMs, pauseMs, decidedAtOnce] of [
+    [150, 200, false],
+    [300, 200, true],
+    [1_000, 900, true],
+    [1_000, 1_000, false],
+  ] as const)
+    t.test(`${engine}: a pause of ${pauseMs} ms, with an election timeout of ${electionTimeoutMs} ms`, async (t) => {
+      const cluster = create(electionTimeoutMs)
+      t.teardown(() => cluster.close())
+      const q = new Allowances(await cluster.start(3))
+      await q.set(TWO_A_DAY)
+      const [{ leader }, at] = [cluster, q.leader]
+      const decided: boolean[] = []
+      leader.freeze(pauseMs)
+      leader.clock.run(() => decided.push(q.start(1, { at }).result?.code === OK))
+      await cluster.advance(pauseMs + 100)
+      t.strictSame(decided, [decidedAtOnce])
     })
 
   t.test(`${engine}: a leader that survives a pause admits takes again`, async (t) => {
