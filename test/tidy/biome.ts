@@ -18,21 +18,11 @@ const samplesFor = (expected: string, path: string, texts: readonly string[]): I
 
 const MACHINE = 'server/machine/x.ts'
 const TEST = 'test/x/x.test.ts'
-const body = (lines: number) => '  step()\n'.repeat(lines)
 
 export const INVALID_SAMPLES: readonly InvalidSample[] = [
   ...samplesFor('useFilenamingConvention', 'server/x/twoWords.ts', ['/** Why. */\n']),
   ...samplesFor('noExplicitAny', MACHINE, ['const x = y as any', 'function f(x: any) {}', 'new Map<any, string>()']),
   ...samplesFor('suppressions/parse', MACHINE, [`// biome-${'ignore'} lint/a/b\nx()`]),
-  ...samplesFor('fewer than 100 lines', MACHINE, [
-    `function long() {\n${body(98)}}`,
-    `class A {\n  async #long(a: () => void): Promise<Map<string, number>> {\n${body(98)}}\n}`,
-    `const long = (a: number) => {\n${body(98)}}`,
-    `function long<T>(\n  a: T,\n  b: string,\n): T[] {\n${body(95)}}`,
-    `function long() {\n  if (x) {\n${body(96)}  }\n}`,
-    `t.test('long', async (t) => {\n${body(98)}})`,
-    `const a = {\n  get long() {\n${body(98)}  },\n}`,
-  ]),
   ...samplesFor('noRestrictedGlobals', MACHINE, [
     'const now = Date.now()',
     'const t = performance.now()',
@@ -72,9 +62,6 @@ export const INVALID_SAMPLES: readonly InvalidSample[] = [
 
 export const VALID_SAMPLES: readonly Sample[] = [
   { path: 'server/x/two-words.ts', text: '/** Why. */\n' },
-  { path: MACHINE, text: `function short() {\n${body(97)}}` },
-  { path: MACHINE, text: `class A {\n${'  short() {\n    step()\n  }\n'.repeat(40)}}` },
-  { path: MACHINE, text: `interface A {\n${'  a: () => void\n'.repeat(100)}}` },
   { path: MACHINE, text: '// Date.now() as any\nconst s = "await Promise"\nconst o = { Date: updateDate(x.process) }' },
   { path: 'server/cli/x.ts', text: 'const t = Date.now() + Math.random()' },
   { path: TEST, text: "t.test('x', { skip: linux ? false : 'needs Linux' }, async () => {})" },
