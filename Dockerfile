@@ -15,9 +15,10 @@ COPY tsconfig.base.json ./
 COPY protocol protocol
 COPY server server
 COPY client client
-RUN npx --no-install tsc -b server --noCheck
 COPY console console
-RUN node console/build.mjs
+COPY packaging packaging
+COPY scripts/build.mjs scripts/
+RUN node scripts/build.mjs --force
 RUN mkdir data
 
 FROM node:24-slim AS packages
@@ -37,6 +38,8 @@ COPY --from=packages /app ./
 COPY --from=build /app/protocol/dist protocol/dist
 COPY --from=build /app/server/dist server/dist
 COPY --from=build /app/client/dist client/dist
+# Replaces the compiled command with its bundle.
+COPY --from=build /app/dist/cli server/dist/cli
 COPY LICENSE ./
 COPY --from=build --chown=1000:1000 /app/data /data
 # The user `node`, by number: Kubernetes cannot verify runAsNonRoot for a name.

@@ -6,25 +6,23 @@
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { assembleCommonJs, assembleWorkspace } from './assemble.mjs'
-import { ROOT } from './gather.mjs'
+import { assembleWorkspace } from './assemble.mjs'
+import { ROOT } from './workspaces.mjs'
 
 const name = basename(process.cwd())
 const dist = join(ROOT, name, 'dist')
 const license = join(ROOT, name, 'LICENSE')
 const staging = join(ROOT, 'node_modules', '.leasehold')
 const compiled = join(staging, `${name}-compiled`)
-const packed = join(staging, `${name}-packed`)
+/** Next to `dist`, so that the paths in source maps stay valid when it is renamed. */
+const packed = join(ROOT, name, '.packed')
 
 async function prepack() {
-  // Keep stdout clean: npm may have been asked to print JSON there.
-  const { status } = spawnSync('npx tsc -b server client/testing', { cwd: ROOT, stdio: ['ignore', 2, 2], shell: true })
+  const { status } = spawnSync(process.execPath, [join(ROOT, 'scripts/build.mjs'), '--force'], { stdio: 'inherit' })
   if (status !== 0) process.exit(1)
   for (const folder of [compiled, packed]) rmSync(folder, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })
-  if (name === 'client') assembleCommonJs()
-  if (name === 'server') await import('../console/build.mjs')
-  assembleWorkspace(name, packed)
+  await assembleWorkspace(name, packed)
   renameSync(dist, compiled)
   renameSync(packed, dist)
   copyFileSync(join(ROOT, 'LICENSE'), license)

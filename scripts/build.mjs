@@ -18,7 +18,7 @@ const OUTPUTS = ['dist/cli/main.js', ...WORKSPACES.map((name) => `${name}/dist/t
 const TSC = 'node_modules/typescript/bin/tsc'
 /** npm writes this list of packages at the end of an install. */
 const INSTALLED = 'node_modules/.package-lock.json'
-/** The fingerprint of the sources of the last complete build. */
+/** The fingerprint of the sources of the last complete build. bench/system/main-path.ts also reads it. */
 const STAMP = '.build-stamp'
 /** Holds the PID of the process that is building. */
 const LOCK = '.build-lock'
@@ -59,7 +59,8 @@ function isInstalled(withDev) {
 /** The compiler never deletes the output of a deleted source, and other code could still import it. */
 function removeStaleOutput(folder) {
   const dist = join(folder, 'dist')
-  const maps = existsSync(dist) ? readdirSync(dist, { recursive: true }).filter((path) => path.endsWith('.js.map')) : []
+  const isCompilerMap = (path) => path.endsWith('.js.map') && !path.startsWith('cjs')
+  const maps = existsSync(dist) ? readdirSync(dist, { recursive: true }).filter(isCompilerMap) : []
   const hasSource = (map) => ['ts', 'tsx', 'js'].some((type) => existsSync(join(folder, map.replace(/js\.map$/, type))))
   if (!maps.every(hasSource)) rmSync(dist, { recursive: true })
 }

@@ -4,13 +4,11 @@ import { once } from 'node:events'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { get } from 'node:https'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { BENCH } from '../limits.js'
 import { evaluate, inspectFlag, liveBytes } from '../measure/heap.js'
 import { processCpuMs, processRssBytes } from '../measure/process-usage.js'
-
-const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
+import { MAIN } from './main-path.js'
 
 export interface ServerOptions {
   /** Parent of the data directory. */

@@ -342,7 +342,7 @@ export class Lease implements AsyncDisposable {
       error: (code, fields) => {
         this.#beforeTransfer = null
         if (code === ERRORS.NO_SUCH_WAITER.wire)
-          throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#deps, kept))
+          throw new NotTransferredError(outcomeError(code, fields).message, createLease(this.#deps, kept))
         if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true
         throw grantError(name, code, fields)
       },
@@ -470,3 +470,6 @@ function cachedDurationMs(value: Duration, field: string): number {
   }
   return ms
 }
+
+/** Outside the class, because esbuild renames a class that refers to itself, and users would see `_Lease` in logs. */
+const createLease = (deps: LeaseDeps, grant: Grant): Lease => new Lease(deps, grant)

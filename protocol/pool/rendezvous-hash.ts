@@ -32,7 +32,9 @@ function mix(lane: number): number {
 
 const KNOTS = 4_096
 /** Interpolation table of -log2(1 - i / KNOTS). The last entry is a finite substitute for infinity. */
-export const SURVIVAL = Float64Array.from({ length: KNOTS + 1 }, (_, i) => (i < KNOTS ? 12 - log2(KNOTS - i) : 14))
+export const SURVIVAL: Float64Array = Float64Array.from({ length: KNOTS + 1 }, (_, i) =>
+  i < KNOTS ? 12 - log2(KNOTS - i) : 14,
+)
 
 /** Computes log2 bit by bit, using only arithmetic that IEEE 754 defines exactly. */
 function log2(integer: number): number {

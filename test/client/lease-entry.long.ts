@@ -1,11 +1,13 @@
 /** The lease-only entry point, as packaged: it works from both module systems, and loads only what leases need. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import t from '#tap'
 import { serve } from '../support/member.js'
 
 const root = join(import.meta.dirname, '../../..')
+const LIST_SOURCES = new URL('../install/list-sources.child.js', import.meta.url).href
 
 /** Runs a program in a new process, and parses the JSON that it prints. */
 async function run(type: 'module' | 'commonjs', program: string): Promise<unknown> {
@@ -47,11 +49,12 @@ for (const name of ['leasehold', '@leasehold/client']) {
   }
 }
 
-// The CommonJS build is compiled module by module from the ES modules, so both load the same files.
+// The CommonJS build is converted file by file from the ES modules, so both load the same code.
 t.test('the lease-only entry loads no module for quotas, pools, watches or caches', async (t) => {
   const loadedBy = async (entry: string) => {
-    const paths = await run('commonjs', `require('${entry}'); console.log(JSON.stringify(Object.keys(require.cache)))`)
-    return (paths as string[]).map((path) => path.slice(root.length).replaceAll('\\', '/'))
+    const args = ['--import', LIST_SOURCES, '-e', `require('${entry}')`]
+    const { stderr } = await promisify(execFile)(process.execPath, args, { cwd: root })
+    return stderr.split('\n').map((url) => url.slice(pathToFileURL(root).href.length))
   }
   const [leaseOnly, main] = await Promise.all([loadedBy('leasehold/lease'), loadedBy('leasehold')])
   for (const part of ['/quota/', '/pool/', '/watch/', '/history/', '/lru-cache/']) {

@@ -9,7 +9,7 @@ const skip = etcdMissing()
 const source = await repository()
 const leasehold = await pack(source)
 const client = await pack(source, '--workspace', 'client')
-const managers = await tools('pnpm', 'yarn')
+const managers = await tools('pnpm@12.31.0', 'yarn@1.22.22')
 
 for (const [what, wanted] of [
   ['a git URL', `git+file://${source}`],
@@ -45,16 +45,12 @@ t.test('npm installs the client alone, without a server', async (t) => {
   await assertInstallWorks(t, folder, '@leasehold/client', await serve(t, other, 'npx', 'leasehold'))
 })
 
-// No install script is needed, so pnpm need not ask about them. A dependency of fastify declares Node 22, which makes
-// yarn 1 refuse to install on Node 20.
-for (const [manager, flag] of [
-  ['pnpm', '--ignore-scripts'],
-  ['yarn', '--ignore-engines'],
-] as const)
+// No install script is needed, so pnpm need not ask about them.
+for (const manager of ['pnpm', 'yarn'])
   t.test(`${manager} installs a tarball`, { skip: managers.why ?? false }, async (t) => {
     const folder = emptyFolder()
     writeFileSync(join(folder, 'package.json'), '{ "private": true }')
-    await run(folder, managers.bin(manager), 'add', flag, `file:${leasehold}`)
+    await run(folder, managers.bin(manager), 'add', '--ignore-scripts', `file:${leasehold}`)
     await assertInstallWorks(
       t,
       folder,

@@ -1,115 +1,152 @@
-/** Checks the files in each tarball, and that each package runs with only its declared dependencies. */
-import { execFile } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { basename, dirname, join } from 'node:path'
+/**
+ * Packs each package, and runs it with only its declared dependencies. Those are linked from the clone, so they have the
+ * lockfile's versions, and no registry is needed.
+ */
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join, posix } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { promisify } from 'node:util'
 import t, { containing } from '#tap'
+import { assertInstallWorks, emptyFolder, pack, run, serve } from './fixture.js'
 
-const run = promisify(execFile)
 const ROOT = join(import.meta.dirname, '../../..')
-const { assembleAll, assembleWorkspace } = (await import(
-  pathToFileURL(join(ROOT, 'packaging/assemble.mjs')).href
-)) as Record<'assembleAll', (into: string) => void> & Record<'assembleWorkspace', (name: string, into: string) => void>
-
-interface Packed {
-  readonly size: number
-  readonly files: readonly { readonly path: string }[]
+const { assembleWorkspace } = (await import(pathToFileURL(join(ROOT, 'packaging/assemble.mjs')).href)) as {
+  assembleWorkspace(name: string, outdir: string): Promise<void>
 }
 
 interface Manifest {
-  readonly dependencies: Readonly<Record<string, string>>
+  readonly name: string
+  readonly version: string
+  readonly exports: object
+  readonly dependencies: object
 }
 
-const scratch = mkdtempSync(join(tmpdir(), 'leasehold-install-'))
-t.teardown(() => rmSync(scratch, { recursive: true, force: true }))
+/** Installs a workspace, or the root package, into a new folder. It avoids the pack hooks, which change the clone. */
+async function install(workspace: string) {
+  const manifest = JSON.parse(readFileSync(join(ROOT, workspace, 'package.json'), 'utf8')) as Manifest
+  const [source, folder] = [emptyFolder(), emptyFolder()]
+  writeFileSync(join(source, 'package.json'), JSON.stringify({ ...manifest, scripts: {} }))
+  if (workspace === '.') cpSync(join(ROOT, 'dist'), join(source, 'dist'), { recursive: true })
+  else await assembleWorkspace(workspace, join(source, 'dist'))
+  if (workspace === 'server') cpSync(join(ROOT, 'server/bin'), join(source, 'bin'), { recursive: true })
 
-/** Installs one package into its own folder, with only its declared dependencies. */
-function install(name: string, source: string, assemble: (dist: string) => void) {
-  const folder = join(scratch, basename(name))
-  const modules = join(folder, 'node_modules')
-  const home = join(modules, name)
+  const home = join(folder, 'node_modules', manifest.name)
   mkdirSync(home, { recursive: true })
-  for (const file of ['package.json', 'README.md']) cpSync(join(ROOT, source, file), join(home, file))
-  cpSync(join(ROOT, 'LICENSE'), join(home, 'LICENSE'))
-  assemble(join(home, 'dist'))
-  const { dependencies } = JSON.parse(readFileSync(join(home, 'package.json'), 'utf8')) as Manifest
-  for (const dependency of Object.keys(dependencies)) {
-    mkdirSync(dirname(join(modules, dependency)), { recursive: true })
-    symlinkSync(join(ROOT, 'node_modules', dependency), join(modules, dependency))
+  await run(home, 'tar', '-xzf', await pack(source), '--strip-components=1')
+  for (const dependency of Object.keys(manifest.dependencies)) {
+    const link = join(folder, 'node_modules', dependency)
+    mkdirSync(dirname(link), { recursive: true })
+    symlinkSync(join(ROOT, 'node_modules', dependency), link)
   }
-  return { folder, home }
+  const subpaths = Object.keys(manifest.exports).filter((subpath) => subpath !== './package.json')
+  return { ...manifest, source, folder, home, entryPoints: subpaths.map((path) => posix.join(manifest.name, path)) }
 }
 
-const client = install('@leasehold/client', 'client', (dist) => assembleWorkspace('client', dist))
-const all = install('leasehold', '.', assembleAll)
+const all = await install('.')
+const client = await install('client')
+const server = await install('server')
+const protocol = await install('protocol')
 
-/** A script that requires and imports every entry point of a package, and takes a lease in an in-memory cluster. */
-const USE = `
-  const { createClient, LeaseholdError } = require(NAME)
-  require(NAME + '/lease')
-  const { createFence } = require(NAME + '/fence')
-  const { rateLimitHook } = require(NAME + '/ratelimit')
-  const use = async () => {
-    const imported = await import(NAME)
-    for (const entry of ['/lease', '/fence', '/ratelimit']) await import(NAME + entry)
-    const cluster = await (LOAD(NAME + '/testing')).createTestCluster()
-    const [first, second] = [cluster.client({ name: 'first' }), cluster.client({ name: 'second' })]
-    const { token } = await first.acquire('jobs', { ttl: '10s' })
-    const error = await second.acquire('jobs', { ttl: '10s' }).catch((error) => error)
-    await cluster.close()
-    const kinds = [LeaseholdError, imported.LeaseholdError, imported.LeaseHeldError, imported.LeaseLostError]
-    const separateCopies = LeaseholdError !== imported.LeaseholdError
-    return { token, kinds: kinds.map((kind) => error instanceof kind), separateCopies }
-  }
-  use().then((result) => console.log(JSON.stringify({
-    ...result,
-    functions: [createClient, createFence, rateLimitHook].map((one) => typeof one),
-    leakedRequire: typeof globalThis.require,
-  })))
-`
+const LOADERS = ['await import', 'require']
+/** Behave like Jest and older Node versions, which cannot require ES modules. */
+const NO_REQUIRE_ESM = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
+  ? ['--no-experimental-require-module']
+  : []
 
-async function runSmokeTest(folder: string, name: string, load = 'require'): Promise<unknown> {
-  const program = USE.replaceAll('NAME', JSON.stringify(name)).replace('LOAD', load)
-  // Behave like older Node versions and jest, which cannot require ES modules.
-  const flags = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
-    ? ['--no-experimental-require-module']
-    : []
-  const { stdout } = await run(process.execPath, [...flags, '-e', program], { cwd: folder })
-  return JSON.parse(stdout)
+/** Runs the body of an async function in a new process, and returns its result. */
+async function evaluate(folder: string, body: string, ...flags: string[]): Promise<unknown> {
+  writeFileSync(join(folder, 'program.cjs'), `(async () => {${body}})().then(JSON.stringify).then(console.log)`)
+  return JSON.parse(await run(folder, process.execPath, ...NO_REQUIRE_ESM, ...flags, 'program.cjs'))
 }
 
-const EXPECTED = {
-  token: 1,
-  kinds: [true, true, true, false],
-  separateCopies: true,
-  functions: ['function', 'function', 'function'],
-}
+for (const installed of [all, client, server, protocol]) {
+  const { name, source, folder, home, entryPoints } = installed
 
-t.test('the client runs with three small dependencies', async (t) => {
-  t.match(await runSmokeTest(client.folder, '@leasehold/client'), EXPECTED)
-  t.match(await runSmokeTest(client.folder, '@leasehold/client', 'await import'), EXPECTED)
-})
-
-t.test('the leasehold package provides both the client and the CLI', async (t) => {
-  t.match(await runSmokeTest(all.folder, 'leasehold'), EXPECTED)
-  const { version, bin } = JSON.parse(readFileSync(join(all.home, 'package.json'), 'utf8'))
-  const { stdout } = await run(process.execPath, [join(all.home, bin.leasehold), '--version'], { cwd: all.folder })
-  t.match(stdout, containing(version))
-})
-
-t.test('tarballs contain only compiled code, the console, manifests, the README and the license', async (t) => {
-  const args = ['pack', client.home, all.home, '--dry-run', '--json', '--ignore-scripts']
-  const { stdout } = await run('npm', args, { cwd: scratch, maxBuffer: 2 ** 24 })
-  const [small, large] = (JSON.parse(stdout) as Packed[]).map(({ size, files }) => {
-    const paths = files.map(({ path }) => path)
-    return { size, others: paths.filter((path) => !/^dist\/[\w/.-]+\.(c?js|d\.ts)$/.test(path)).sort() }
+  t.test(`${name}: the tarball has every assembled file, and each entry point has all its exports`, async (t) => {
+    const filesIn = (root: string) => readdirSync(join(root, 'dist'), { recursive: true }).sort()
+    t.same(filesIn(home), filesIn(source))
+    const unbundled = entryPoints.map((entry) => import(entry.replace(/^leasehold/, '@leasehold/client')))
+    const expected = (await Promise.all(unbundled)).map((module) => Object.keys(module).sort())
+    for (const load of [all, client].includes(installed) ? LOADERS : ['await import']) {
+      const lists = entryPoints.map((entry) => `Object.keys(${load}('${entry}')).sort()`)
+      t.same(await evaluate(folder, `return [${lists.join()}]`), expected, load)
+    }
   })
-  t.ok(small!.size < 600_000, `${small!.size} bytes`)
-  t.same(small!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])
-  const assets = ['icon.svg', 'index.html', 'licenses.txt', 'style.css'].map(
-    (name) => `dist/http/console-assets/${name}`,
-  )
-  t.same(large!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', ...assets, 'package.json'])
+}
+
+for (const { name, folder, entryPoints } of [all, client]) {
+  for (const load of LOADERS) {
+    t.test(`${name} (${load}): errors are instances of the classes of every entry point`, async (t) => {
+      const program = `
+        const cluster = await (${load}('${name}/testing')).createTestCluster()
+        const lease = await cluster.client().acquire('jobs')
+        const held = await cluster.client().acquire('jobs').catch((error) => error)
+        await cluster.close()
+        const { createFence, memoryFenceStore } = ${load}('${name}/fence')
+        const fence = createFence(memoryFenceStore())
+        await fence.check('jobs', 2)
+        const fenced = await fence.check('jobs', 1).catch((error) => error)
+        const matches = []
+        for (const entry of ['${name}', '${name}/lease', '${name}/fence'])
+          for (const module of [require(entry), await import(entry)]) {
+            const classes = Object.keys(module).filter((key) => key.endsWith('Error')).sort()
+            matches.push([held, fenced].map((error) => classes.filter((key) => error instanceof module[key])))
+          }
+        const names = [lease, held, fenced].map((value) => value.constructor.name)
+        return { matches, names, leakedRequire: 'require' in globalThis }`
+      const inMain = [
+        ['LeaseHeldError', 'LeaseholdError'],
+        ['LeaseLostError', 'LeaseholdError'],
+      ]
+      const inFence = [[], ['FencedError']]
+      t.same(await evaluate(folder, program), {
+        matches: [inMain, inMain, inMain, inMain, inFence, inFence],
+        names: ['Lease', 'LeaseHeldError', 'FencedError'],
+        leakedRequire: false,
+      })
+    })
+
+    t.test(`${name} (${load}): the embedded server's stack traces are readable`, async (t) => {
+      const program = `
+        const { TestMember } = ${load}('${name}/testing')
+        const missingDisk = null
+        return TestMember.start(missingDisk).catch((error) => error.stack)`
+      t.match(await evaluate(folder, program), /at (async )?openStore \(.*\.js:\d+:\d\d?\)/)
+      t.match(
+        await evaluate(folder, program, '--enable-source-maps'),
+        /at (async )?openStore \(.*server\/storage\/[\w/-]+\.ts:\d+/,
+      )
+    })
+  }
+
+  t.test(`${name}: the public types compile in both module systems, without @types/node`, async (t) => {
+    const imports = entryPoints.filter((entry) => !entry.endsWith('/internals'))
+    const text = imports.map((entry, at) => `export * as entry${at} from '${entry}'\n`).join('')
+    const files = ['types.cts', 'types.mts']
+    for (const file of files) writeFileSync(join(folder, file), text)
+    const tsc = join(ROOT, 'node_modules/typescript/bin/tsc')
+    t.equal(await run(folder, process.execPath, tsc, '--strict', '--noEmit', '--module', 'node16', ...files), '')
+  })
+}
+
+for (const [{ name, version, folder, home }, bin] of [
+  [all, 'dist/cli/main.js'],
+  [server, 'bin/leasehold.mjs'],
+] as const)
+  t.test(`${name}: the command serves, and has its dependencies' licenses`, async (t) => {
+    const command = join(home, bin)
+    t.match(await run(folder, process.execPath, command, '--version'), containing(version))
+    const member = await serve(t, folder, process.execPath, command)
+    for (const path of ['console/main.js', 'openapi.json', 'metrics'])
+      t.equal((await fetch(`${member.url}/${path}`)).status, 200, path)
+    await assertInstallWorks(t, all.folder, 'leasehold', member)
+    t.match(readFileSync(join(home, 'dist/cli/licenses.txt'), 'utf8'), /^fastify .*\n\nMIT License/m)
+  })
+
+t.test('the files that the bundle finds through import.meta.url exist', async (t) => {
+  const folder = join(all.home, 'dist/cli')
+  const scripts = readdirSync(folder).filter((name) => name.endsWith('.js'))
+  const code = scripts.map((name) => readFileSync(join(folder, name), 'utf8')).join('')
+  const paths = [...code.matchAll(/new URL\d*\("(.+?)", import\.meta\.url\)/g)].map(([, path]) => path!)
+  t.ok(paths.includes('./scan-worker.js'))
+  for (const path of paths) t.ok(existsSync(join(folder, path)), path)
 })

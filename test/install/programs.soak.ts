@@ -19,10 +19,12 @@ async function project(files: Readonly<Record<string, string>>): Promise<string>
 // Download everything before the first test, because the runner treats a later pause as the end of the file.
 const nodes = new Map<string, Tools>()
 // The oldest version that works, the oldest supported one (which cannot require ES modules), and newer ones.
-for (const version of ['20.15', '22.0', '24', '26']) nodes.set(version, await tools(`node@${version}`))
-const jest = await tools('jest')
-const esbuild = await tools('esbuild')
-const typescript = await tools('typescript@5.9')
+for (const version of ['20.15.1', '22.0.0', '24.24.0', '26.15.1']) nodes.set(version, await tools(`node@${version}`))
+const jest = await tools('jest@30.5.2')
+const esbuild = await tools('esbuild@0.28.2')
+const typescript = await tools('typescript@5.9.3')
+// The first version that supports `using`.
+const oldTypescript = await tools('typescript@5.2.2')
 
 const installed = emptyFolder()
 await run(installed, 'npm', 'install', leasehold)
@@ -89,15 +91,16 @@ export async function use(client: Client = createClient({ endpoints: ['http://12
 }
 `
 // No other package is installed, because the client's types must not need any.
-for (const flags of [
-  ['--module', 'node16', '--target', 'es2022'],
-  ['--module', 'nodenext', '--target', 'es2023'],
-  ['--module', 'esnext', '--moduleResolution', 'bundler', '--target', 'es2022'],
-  ['--module', 'commonjs', '--target', 'es2022'],
-])
-  t.test(`TypeScript compiles with ${flags.join(' ')}`, { skip: typescript.why ?? false }, async (t) => {
+for (const [compiler, ...flags] of [
+  [oldTypescript, '--module', 'nodenext', '--target', 'es2022'],
+  [typescript, '--module', 'node16', '--target', 'es2022'],
+  [typescript, '--module', 'nodenext', '--target', 'es2023'],
+  [typescript, '--module', 'esnext', '--moduleResolution', 'bundler', '--target', 'es2022'],
+  [typescript, '--module', 'commonjs', '--target', 'es2022'],
+] as [Tools, ...string[]][])
+  t.test(`TypeScript compiles with ${flags.join(' ')}`, { skip: compiler.why ?? false }, async (t) => {
     const folder = await project({ 'a.cts': TYPED, 'b.mts': TYPED })
     const files = flags.includes('commonjs') ? ['a.cts'] : ['a.cts', 'b.mts']
     const strict = ['--strict', '--exactOptionalPropertyTypes', '--skipLibCheck', 'false', '--noEmit']
-    t.equal(await run(folder, typescript.bin('tsc'), ...strict, ...flags, ...files), '')
+    t.equal(await run(folder, compiler.bin('tsc'), ...strict, ...flags, ...files), '')
   })

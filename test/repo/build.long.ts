@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { mainPathIn } from '#bench/system/main-path.js'
 import t from '#tap'
 
 const lockfile = (version: string) =>
@@ -42,9 +43,12 @@ t.test('a clone is installed and built exactly when it must be', async (t) => {
   t.equal(steps([], 'install'), 'install')
   t.equal(steps(), 'install,compile,package', 'after an interrupted install')
   t.equal(steps(), '', 'the second time')
+  t.equal(mainPathIn(root), join(root, 'dist/cli/main.js'), 'tests run the bundle')
   write('server/a.ts', 'changed')
+  t.equal(mainPathIn(root), join(root, 'server/dist/cli/main.js'), 'unless it is stale')
   t.equal(steps([], 'package'), 'compile,package', 'after an edit')
   write('.build-lock', String(spawnSync('true').pid))
+  t.equal(mainPathIn(root), join(root, 'server/dist/cli/main.js'), 'or incomplete')
   t.equal(steps(), 'compile,package', 'after an interrupted build')
   write('server/dist/a.js.map')
   remove('server/a.ts')

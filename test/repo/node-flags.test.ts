@@ -9,7 +9,7 @@ const read = (name: string) => readFileSync(join(import.meta.dirname, '..', '..'
 
 t.test('npm start', async (t) => {
   const { start } = (JSON.parse(read('package.json')) as { scripts: { start: string } }).scripts
-  t.equal(start, `node scripts/build.mjs && exec node ${NODE_FLAGS.join(' ')} server/dist/cli/main.js serve`)
+  t.equal(start, `node scripts/build.mjs && exec node ${NODE_FLAGS.join(' ')} dist/cli/main.js serve`)
 })
 
 t.test('the container', async (t) => {

@@ -4,12 +4,12 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { dispatch } from '@leasehold/server/cli'
 import type { Test } from 'tap'
+import { MAIN } from '#bench/system/main-path.js'
 import { HANG_MS } from './until.js'
 
-export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
+export { MAIN }
 
 type Env = Readonly<Record<string, string | undefined>>
 

@@ -83,7 +83,7 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'client/testing': policy(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
   // Runs in a browser, and reaches the server only through its HTTP API.
   console: policy([], ['@leasehold/server/bodies'], ['preact', 'preact/*', 'uplot', '@noble/hashes/*']),
-  'console/build.mjs': policy([], [], ['esbuild', 'node:*']),
+  'console/build.mjs': { ...policy(['packaging'], [], ['esbuild', 'node:*']), deepImports: true },
   // An example imports only what a user can.
   examples: policy([], [], ['leasehold', 'node:*']),
   // The chart's scripts are passed to `node --eval`.

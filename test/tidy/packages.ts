@@ -64,7 +64,10 @@ export function findUndeclaredImports(workspace: string, files: ReadonlyMap<stri
   return missing
 }
 
-/** Finds workspace dependencies that the combined package `leasehold` lacks or declares with another range. */
+/**
+ * Finds dependencies that the combined package `leasehold` lacks or declares with another range. It needs all of the
+ * client's, and the server's only native one. The server's others are bundled.
+ */
 export function findMismatchedDependencies(
   files: ReadonlyMap<string, string>,
   workspaces: readonly string[],
@@ -74,6 +77,7 @@ export function findMismatchedDependencies(
   const all = dependenciesOf('package.json')
   return workspaces.flatMap((workspace) =>
     Object.entries(dependenciesOf(`${workspace}/package.json`))
+      .filter(([name]) => workspace !== 'server' || name === 'level' || name in all)
       .filter(([name, range]) => all[name] !== range)
       .map(([name, range]) => `${workspace} depends on ${name} ${range}, leasehold on ${all[name]}`),
   )

@@ -87,7 +87,7 @@ t.test('every workspace declares what it imports', async (t) => {
   t.same(findUndeclaredImports('client', sample), ['client/x.ts imports lru-cache'])
 })
 
-t.test('the leasehold package declares the dependencies of all workspaces', async (t) => {
+t.test('the leasehold package declares the dependencies that it does not bundle', async (t) => {
   t.same(findMismatchedDependencies(tree, ['protocol', 'server', 'client']), [])
   const sample = new Map([
     ['package.json', '{"dependencies":{"ws":"1"}}'],

@@ -156,8 +156,7 @@ async function brokenEtcd(): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-const LIST_MODULES = `data:text/javascript,import { createRequire } from 'node:module'
-  process.on('exit', () => console.error(Object.keys(createRequire('/').cache).join()))`.replace('\n', ';')
+const LIST_MODULES = new URL('../../install/list-sources.child.js', import.meta.url).href
 
 t.test('the gRPC libraries are loaded only with --etcd', async (t) => {
   const modulesAfter = async (event: string, ...flags: string[]): Promise<string> => {

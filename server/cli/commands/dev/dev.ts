@@ -6,11 +6,11 @@
 import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { styleText } from 'node:util'
 import { HttpClient } from '../../api/http-client.js'
 import { displayNameFlag, logLevelFlag } from '../../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
+import { MAIN_PATH } from '../../main-path.js'
 import { NODE_FLAGS } from '../../process/node-flags.js'
 import { EtcdProcess, prepareEtcd } from './etcd-process.js'
 import { MemberProcess } from './member-process.js'
@@ -168,10 +168,9 @@ class DevCluster {
   }
 
   #startMembers(): void {
-    const main = fileURLToPath(new URL('../../main.js', import.meta.url))
     for (const plan of this.#plan) {
       this.#members.push(
-        new MemberProcess(plan, [process.execPath, ...NODE_FLAGS, ...process.execArgv, main], {
+        new MemberProcess(plan, [process.execPath, ...NODE_FLAGS, ...process.execArgv, MAIN_PATH], {
           onLine: (member, text) => this.#io.out(`${this.#prefix(member)} ${text}\n`),
           onServing: (member, pid) => this.#onServing(member, pid),
           onExit: ({ name, args }, cause) =>

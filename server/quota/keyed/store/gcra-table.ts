@@ -37,12 +37,12 @@ export const MARK = { replicate: 1, persist: 2, refunded: 4, resync: 8, unconfir
 
 export class Segment {
   /** The high and low 32 bits of each cell's key hash. Both are 0 in an empty cell. */
-  hashes = new Uint32Array(2 * CELLS_MIN)
+  hashes: Uint32Array = new Uint32Array(2 * CELLS_MIN)
   /** For each cell and bandwidth, the monotonic time at which it will be full. */
   fullMs: Float64Array
-  marks = new Uint8Array(CELLS_MIN)
+  marks: Uint8Array = new Uint8Array(CELLS_MIN)
   /** The index of the plan that each bucket is stored under. */
-  plans = new Uint8Array(CELLS_MIN)
+  plans: Uint8Array = new Uint8Array(CELLS_MIN)
   /** Each bucket's kept usage. Null while no bucket has any, which is the usual case. */
   kept: (readonly KeptUsage[])[] | null = null
   /** A superset of the marks that its buckets are to be drained for, so that clean segments can be skipped. */

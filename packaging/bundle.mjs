@@ -1,0 +1,66 @@
+/**
+ * Bundles the compiler's output with esbuild, unminified and with source maps. Code that several entry points use goes
+ * into shared chunks, so each class exists once, and an entry point loads only what it imports.
+ */
+import { cpSync, readdirSync, writeFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { build } from 'esbuild'
+import { licenseNotices } from './licenses.mjs'
+import { compiled, entriesOf, manifestOf, ROOT } from './workspaces.mjs'
+
+const COMMON = { absWorkingDir: ROOT, platform: 'node', target: 'node20.15', sourcemap: true, logLevel: 'warning' }
+const BUNDLE = { ...COMMON, bundle: true, splitting: true, format: 'esm' }
+
+/** The modules that start a process or a thread. */
+const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'leveldb/scan-worker']
+/** LevelDB, and the optional accelerators of `ws`. */
+const NATIVE = ['level', 'bufferutil', 'utf-8-validate']
+/** Bundled CommonJS packages still `require` Node's built-in modules. */
+const DEFINE_REQUIRE = `import { createRequire as __createRequire } from 'node:module';
+const require = __createRequire(import.meta.url);`
+/** The shim must run before `ws` loads. In one file it could not, because imports are evaluated first. */
+const WS_LOADERS = ['./require-shim.js', './ws.cjs']
+
+export const entryPointsOf = (workspace) =>
+  entriesOf(workspace).map(({ path }) => ({ in: compiled(workspace, `${path}.js`), out: path }))
+
+/**
+ * Bundles the `leasehold` command with its dependencies, because loading them file by file doubles the time to start.
+ * All programs and chunks go into `cli/`, so a path relative to `import.meta.url` must also be valid from there.
+ */
+export async function bundleServer(outdir, moreEntryPoints = []) {
+  const programs = PROGRAMS.map((path) => ({ in: compiled('server', `${path}.js`), out: `cli/${basename(path)}` }))
+  const { metafile } = await build({
+    ...BUNDLE,
+    entryPoints: [...programs, ...moreEntryPoints],
+    outdir,
+    chunkNames: 'cli/[name]-[hash]',
+    external: NATIVE,
+    banner: { js: DEFINE_REQUIRE },
+    sourcesContent: false,
+    metafile: true,
+  })
+  writeFileSync(join(outdir, 'cli/licenses.txt'), licenseNotices(metafile, ROOT))
+  cpSync(compiled('server', 'http/console-assets'), join(outdir, 'http/console-assets'), { recursive: true })
+}
+
+export async function bundleProtocol(outdir) {
+  await build({ ...BUNDLE, entryPoints: entryPointsOf('protocol'), outdir, packages: 'external' })
+}
+
+/** Bundles the client with the protocol, and with the parts of the server that `testing` embeds. */
+export async function bundleClient(outdir) {
+  const external = [...Object.keys(manifestOf('client').dependencies), ...WS_LOADERS]
+  await build({ ...BUNDLE, entryPoints: entryPointsOf('client'), outdir, external })
+  await build({ ...COMMON, entryPoints: [compiled('client', 'transport/require-shim.js')], outdir })
+  cpSync(join(ROOT, 'client/transport/ws.cjs'), join(outdir, 'ws.cjs'))
+}
+
+/** Converts the client's bundle file by file, because esbuild can split only ES modules into chunks. */
+export async function convertToCommonJs(bundle, outdir) {
+  const modules = readdirSync(bundle, { recursive: true }).filter((path) => path.endsWith('.js'))
+  const entryPoints = modules.map((path) => join(bundle, path))
+  await build({ ...COMMON, entryPoints, outdir, format: 'cjs', banner: { js: "'use strict';" } })
+  cpSync(join(bundle, 'ws.cjs'), join(outdir, 'ws.cjs'))
+  writeFileSync(join(outdir, 'package.json'), '{ "type": "commonjs" }\n')
+}
