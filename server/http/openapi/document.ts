@@ -120,7 +120,7 @@ function parametersOf(
   })
 }
 
-/** The JSON Schema keywords that `schemas/builder.ts` nests or that are rewritten here. */
+/** The JSON Schema keywords that nest schemas or that are rewritten here. */
 interface Schema {
   readonly type?: string
   readonly description?: string

@@ -1,8 +1,8 @@
 /** Conditional requests: optimistic concurrency control for quotas, pools and roles, and revalidation of pool maps. */
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
+import * as Type from 'typebox'
 import { hashKey as sha256Hex } from '../../access/index.js'
-import { Type } from '../schemas/builder.js'
 import { Headers, IdempotentHeaders } from '../schemas/common.js'
 
 const CONDITIONS = {

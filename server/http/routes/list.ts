@@ -2,13 +2,13 @@
 
 import { checkName, checkPrefix, LIMITS, type Op, type ListQuery as Query } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
+import * as Type from 'typebox'
 import type { AuthContext } from '../../intake/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
 import { sendBody } from '../request/content-negotiation.js'
 import type { Body, Checked, RowNames, SchemaOf } from '../schemas/bodies.js'
-import { Type } from '../schemas/builder.js'
 import { ListQuery, Next, responses } from '../schemas/common.js'
 
 interface Collection<Name extends keyof RowNames, Row, Sent> {

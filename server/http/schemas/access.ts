@@ -1,6 +1,6 @@
 /** Schemas for API keys and roles. */
 import { LIMITS, VERBS } from '@leasehold/protocol'
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 import { ClusterId, DisplayName, Exact, Name, Nullable } from './common.js'
 
 const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })

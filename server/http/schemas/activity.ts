@@ -1,5 +1,5 @@
 /** The schema of the cluster's activity. The document names it after its operation. */
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 import { Enum, Ms } from './common.js'
 
 const Rates = (description: string) => Type.Array(Type.Number(), { description })

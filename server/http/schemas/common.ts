@@ -26,7 +26,7 @@ import {
   TOKEN,
 } from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 
 /** An object schema that rejects unknown fields. */

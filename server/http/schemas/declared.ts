@@ -1,7 +1,7 @@
 /** The JSON Schemas of fields that an operation or a reply declares. */
 import type { Field, ReplyField } from '@leasehold/protocol'
 import type { TOptional, TUnsafe } from 'typebox'
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 
 type Declared = Readonly<Record<string, ReplyField>>
 type SchemaOf<F> = F extends ReplyField<infer T> ? TUnsafe<T extends number ? number : T> : never

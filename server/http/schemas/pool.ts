@@ -1,6 +1,6 @@
 /** Schemas for pools, workers and shards. Rules that span several fields are checked by `checkPoolSpec`. */
 import { LIMITS, POOL_DEFAULTS, POOL_OPS, WORKER_OPS } from '@leasehold/protocol'
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 import {
   ClusterId,
   Count,

@@ -1,7 +1,7 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
 import { ANCHOR_MAX, KEY_USAGE, LIMITS, OPERATIONS, PERIODS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
 import type { TSchema } from 'typebox'
-import { Type } from './builder.js'
+import * as Type from 'typebox'
 import {
   bucketState,
   Count,
