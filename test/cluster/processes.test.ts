@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import { ProcessCluster } from '../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
@@ -22,7 +21,7 @@ class Load {
       try {
         const lease = await client.acquire(name, { ttl: '30s', wait: '30s', timeout: '30s' })
         this.tokens.push(lease.token)
-        await sleep(scaled(20, 50))
+        await sleep(20)
         await lease.release({ timeout: '30s' })
       } catch (error) {
         this.errors.push(String(error))
@@ -78,7 +77,7 @@ async function readHistory(client: Client): Promise<number[]> {
 t.test(
   'leases, waiters and watches survive SIGKILL of the leader and SIGTERM of its successor under load',
   async (t) => {
-    const cluster = new ProcessCluster(t, { nodeFlags: scaled([], ['--no-opt']) })
+    const cluster = new ProcessCluster(t)
     const first = await cluster.serve(...NAMES)
     const endpoints = NAMES.map((name) => cluster.url(name))
     const clients: Client[] = []
@@ -95,7 +94,7 @@ t.test(
     const queue = await owner.acquire('queue', { ttl: '5m' })
     const { order, waits } = await queueWaiters(owner, client)
     const { seen, watching } = await startWatch(client('watcher'))
-    const loads = Array.from({ length: scaled(6, 2) }, (_, i) => new Load(client(`load-${i}`), `load/${i}`))
+    const loads = Array.from({ length: 6 }, (_, i) => new Load(client(`load-${i}`), `load/${i}`))
     await sleep(500)
     await cluster.kill(first, 'SIGKILL')
     const others = NAMES.filter((name) => name !== first)

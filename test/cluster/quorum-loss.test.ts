@@ -1,7 +1,6 @@
 /** What users of the client library see when their only member loses its majority. */
 import type { LeaseholdError } from '@leasehold/client'
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import { startServing } from '../support/memory-cluster.js'
 
 for (const role of ['leader', 'follower']) {
@@ -25,7 +24,7 @@ for (const role of ['leader', 'follower']) {
     const held = await cluster.until(holder.acquire('a', { ttl: '10m' }))
     const client = cluster.client({}, [member])
     const granted: number[] = []
-    const order = Array.from({ length: scaled(50) }, (_, i) => i)
+    const order = Array.from({ length: 50 }, (_, i) => i)
     const waits = order.map(async (i) => {
       const lease = await client.acquire('a', { holder: `w${i}`, wait: '10m' })
       granted.push(i)
@@ -33,7 +32,7 @@ for (const role of ['leader', 'follower']) {
     })
     await cluster.advance(500)
     member.isolate()
-    await cluster.advance(scaled(30_000, 12_000))
+    await cluster.advance(30_000)
     cluster.network.heal()
     await cluster.advance(10_000)
     await cluster.until(held.release())

@@ -1,6 +1,5 @@
 /** Endpoints that belong to another etcd, and stale reads, on the model. Neither may fork or halt a healthy cluster. */
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import type { EtcdModel, SavedEtcd } from './model/index.js'
 import { acquireMany, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
@@ -175,7 +174,7 @@ t.test('a stale read at any point of a start neither halts the cluster nor creat
   const identity = cluster.read(KEYS.cluster)
   const member = cluster.add()
   for (const old of states)
-    for (let number = 0; number < 7; number += scaled(1, 3))
+    for (let number = 0; number < 7; number++)
       for (const wiped of [true, false]) {
         if (wiped && member.state !== 'stopped') member.wipe()
         answerOnce(cluster, member, old, number)

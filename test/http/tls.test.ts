@@ -6,7 +6,6 @@ import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
-import { scaled } from '../support/effort.js'
 import { listenOnFreePort } from '../support/listen.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -101,8 +100,7 @@ t.test('if client certificates are required, only health probes work without a v
     t.match(await fixture.get('/healthz', certificate), { status: 200 }, `${why}: probes need no certificate`)
     t.match(await fixture.get('/readyz', certificate), { status: 200 })
     const rejected = { status: 401, text: new RegExp(`${why}.*UNAUTHENTICATED`) }
-    for (const path of scaled(paths, ['/metrics']))
-      t.match(await fixture.get(path, certificate), rejected, `${why}: ${path}`)
+    for (const path of paths) t.match(await fixture.get(path, certificate), rejected, `${why}: ${path}`)
   }
   const good = clients.issue('c')
   t.match(await fixture.get('/v1/leases', good), { status: 200 })

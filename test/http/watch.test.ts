@@ -2,7 +2,6 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { ProtocolError } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
-import { scaled } from '../support/effort.js'
 import { event } from '../support/event.js'
 import { sentEvents } from '../support/events.js'
 import { type Served, serve } from '../support/member.js'
@@ -42,7 +41,7 @@ t.test('a watch streams new events that match its prefix', async (t) => {
 t.test('a watch resumes after a cursor, and Last-Event-ID takes precedence over the parameter', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const count = scaled(600)
+  const count = 600
   for (let i = 1; i <= count; i++)
     await served.app.inject({ method: 'PUT', url: `/v1/leases/n${i}`, payload: { holder: 'h' } })
   const watch = await stream(t, served, `?after=c0ffee.${count - 10}`, { 'last-event-id': 'c0ffee.10' })

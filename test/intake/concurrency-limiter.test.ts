@@ -38,7 +38,7 @@ t.test('garbage collection pauses cause no rejections below capacity', async (t)
 })
 
 t.test('a disk that is slow from the start is not mistaken for queueing delay', async (t) => {
-  for (const flushMs of scaled([20, 40, 80, 150], [150]))
+  for (const flushMs of [20, 40, 80, 150])
     t.equal(new SimulatedMember({ changeMs: 1 / 70, flushMs }).run(10, [{ perS: 10_000 }]).rejected, 0, `${flushMs} ms`)
 })
 

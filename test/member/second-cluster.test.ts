@@ -1,5 +1,4 @@
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
 const NEVER = { mayBootstrap: false } as const
@@ -48,7 +47,7 @@ t.test('wiped members that are restarted with their original flags wait', async 
       pattern: /never/,
     },
   ]
-  for (const { title, size, first, wiped, flags, cut, pattern } of cases.filter(({ size }) => size <= scaled(5, 3))) {
+  for (const { title, size, first, wiped, flags, cut, pattern } of cases) {
     const sim = await OperatedCluster.grown(size, first)
     const hosts = sim.hosts.slice(0, wiped)
     for (const host of hosts) host.wipe()

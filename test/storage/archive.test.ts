@@ -4,7 +4,6 @@ import { countEvents, type EventPage, intersectRanges, MemoryDisk, subtractRange
 import { ARCHIVE_PREFIX } from '#server/storage/format/key-layout.js'
 import { encodePage, PAGE_BYTES_MAX } from '#server/storage/history/archive-rows.js'
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { installSnapshot, Peer, readChunks } from './support/copies.js'
 import { allEvents, entryOf, eventOf } from './support/fixtures.js'
@@ -80,7 +79,7 @@ for (const [entries, gaps] of [
     const peer = await reopen(disk)
     t.strictSame(peer.store.history.gaps, gaps)
     await fill(peer, source)
-    for (const limit of scaled([1, 7, 1_000], [7, 1_000])) t.strictSame(await allEvents(peer.store, {}, limit), all)
+    for (const limit of [1, 7, 1_000]) t.strictSame(await allEvents(peer.store, {}, limit), all)
     for (const query of [{ name: 'lease/3' }, { name: 'none' }, { prefix: 'lease/1' }])
       t.strictSame(await allEvents(peer.store, query, 3), await allEvents(source.store, query))
   })

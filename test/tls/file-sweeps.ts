@@ -11,7 +11,6 @@ import { tlsReader } from '#server/cli/api/tls.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
-import { scaled } from '../support/effort.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
 
 const HOUR_MS = 3_600_000
@@ -86,7 +85,6 @@ async function handshake(consumer: string, own: TlsOptions & ConnectionOptions, 
 }
 
 const plainPeer = chain(root)
-const sample = <T>(rows: readonly T[]): T[] => rows.filter((_, at) => at % scaled(1, 4) === 0)
 
 /** As `openssl x509 -trustout` writes it. `settings` is in hex. */
 function trusted({ cert }: CertificateAuthority, settings: string): string {
@@ -133,7 +131,7 @@ function sweepShapes(consumers: readonly string[]): void {
       'one file, key last': each(() => own.cert + root.cert + own.key),
       'SPIFFE bundle': { ...own, ca: spiffe(unrelated, root) },
     }
-    for (const [shape, written] of sample(Object.entries(shapes)))
+    for (const [shape, written] of Object.entries(shapes))
       for (const name of consumers) {
         write(written)
         const options = await (await CONSUMERS[name]!())()
@@ -172,7 +170,7 @@ function sweepAnchors(consumers: readonly string[]): void {
       ],
       ['a root that is commented out', `#${root.cert}${ours.cert}`, OURS],
     ]
-    for (const [what, ca, ofClients, ofServers = ofClients] of sample(anchors))
+    for (const [what, ca, ofClients, ofServers = ofClients] of anchors)
       for (const name of consumers) {
         write({ ...plainPeer, ca })
         const options = await (await CONSUMERS[name]!())()
@@ -203,7 +201,7 @@ function sweepRenewals(consumers: readonly string[]): void {
       ['a truncated intermediate', chain(ours, ours.cert.slice(0, 200)), false],
     ]
     const before = chain(ours, ours)
-    for (const [what, renewal, taken] of sample(renewals))
+    for (const [what, renewal, taken] of renewals)
       for (const name of consumers) {
         write({ ...before, ca: root.cert })
         const reload = await CONSUMERS[name]!()

@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
 import { parseEndTime, parseTime } from '#server/cli/framework/value-parsers.js'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { inProcess, leasehold, scratch } from '../../support/process.js'
 
 const sample = command({
@@ -196,18 +195,17 @@ t.test('a usage error is explained and exits 2', async (t) => {
   const bare = await leasehold([])
   t.equal(bare.code, 2)
   t.match(bare.err, /usage: leasehold COMMAND/)
-  const run = scaled(leasehold, inProcess)
-  const unknown = await run(['lease', 'steal'])
+  const unknown = await leasehold(['lease', 'steal'])
   t.equal(unknown.code, 2)
   t.match(unknown.err, /unknown command "lease steal"/)
   t.match(unknown.err, /lease revoke NAME/, 'the commands of the group are listed')
-  const wrong = await run(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
+  const wrong = await leasehold(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
   t.equal(wrong.code, 2)
   t.equal(wrong.out, '')
   t.match(wrong.err, /NAME "a\/\/b"/)
   t.match(wrong.err, /--token expects a fencing token/)
   t.match(wrong.err, /--url expects a URL/)
-  t.match((await run(['lease', 'renew', 'a'])).err, /--token is required/)
+  t.match((await leasehold(['lease', 'renew', 'a'])).err, /--token is required/)
 })
 
 t.test('help exits 0', async (t) => {

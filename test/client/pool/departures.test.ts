@@ -16,7 +16,6 @@ import {
 import { createPublisher } from '@leasehold/server/publish'
 import t, { type Test } from '#tap'
 import { cordon, leave, POOL, PoolFixture } from '../../machine/pools/fixture.js'
-import { scaled } from '../../support/effort.js'
 import { EmptyState } from '../../support/empty-state.js'
 import { RecordingTelemetry } from '../../support/real.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
@@ -69,7 +68,7 @@ function watch(t: Test, w: PoolFixture, extended = true) {
   return { mapState, sizes, second, shards, missed }
 }
 
-for (const size of scaled([4, 8, 32, 200], [4, 32])) {
+for (const size of [4, 8, 32, 200]) {
   for (const batch of new Set([1, R, R + 1, size / 2, size - 1])) {
     t.test(`a second after ${batch} of ${size} workers leave, the client has the server's shards`, async (t) => {
       const w = fleet(size)

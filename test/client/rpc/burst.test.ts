@@ -2,19 +2,18 @@
 import { createTestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { FakeCluster } from '../support/fake-cluster.js'
 import { admitUpTo, failuresOf, sweep } from './burst-sweep.js'
 
 t.test('concurrent calls survive any pause that ends a second before their timeout', async (t) => {
-  t.same(await sweep(scaled([1, 40], [40]), scaled([0, 3_000, 9_000], [9_000])), [])
+  t.same(await sweep([1, 40], [0, 3_000, 9_000]), [])
 })
 
 t.test('calls survive a pause of the real server, including requests it had already accepted', async (t) => {
   await using cluster = await createTestCluster({ latencyMs: () => 1 })
   const client = cluster.client()
   await cluster.until(client.ready())
-  for (const pauseMs of scaled([1_500, 3_000, 9_000], [3_000]))
+  for (const pauseMs of [1_500, 3_000, 9_000])
     for (const afterMs of [0, 1]) {
       const all = Array.from({ length: 30 }, (_, i) => client.acquire(`${pauseMs}/${afterMs}/${i}`, { ttl: '1m' }))
       cluster.time.after(afterMs + 1e-3, () => cluster.member!.machine.stall(pauseMs))
@@ -25,7 +24,11 @@ t.test('calls survive a pause of the real server, including requests it had alre
 })
 
 t.test('a burst is paced to any admission limit, with few rejections', async (t) => {
-  for (const [count, limit] of [[100, 1], [1_000, 30], ...scaled([[5_000, 500] as const], [])] as const)
+  for (const [count, limit] of [
+    [100, 1],
+    [1_000, 30],
+    [5_000, 500],
+  ] as const)
     for (const kind of count > 1_000 ? ['acquire'] : ['acquire', 'get']) {
       const cluster = new FakeCluster(1)
       const client = cluster.client({ timeout: '1m' })
@@ -104,7 +107,7 @@ async function steadyLoad(cluster: FakeCluster, clients: ReturnType<FakeCluster[
 }
 
 t.test('clients leave an overloaded member one by one, and spread over the others', async (t) => {
-  for (const endpoints of scaled([undefined, [FakeCluster.BALANCER]], [undefined])) {
+  for (const endpoints of [undefined, [FakeCluster.BALANCER]]) {
     const cluster = new FakeCluster(3)
     const clients = Array.from({ length: 30 }, () => cluster.client({ ...(endpoints && { endpoints }) }))
     await cluster.time.until(Promise.all(clients.map((client) => client.ready())))
@@ -185,7 +188,7 @@ async function workerPool(workers: number, timeout: number): Promise<number[]> {
 }
 
 t.test('a backlog that drains well within the timeout is served in order', async (t) => {
-  for (const workers of scaled([50, 200, 800], [200])) {
+  for (const workers of [50, 200, 800]) {
     const latenciesMs = await workerPool(workers, 10_000)
     const [medianMs, slowestMs] = [latenciesMs[latenciesMs.length >> 1]!, latenciesMs.at(-1)!]
     t.ok(slowestMs < 2 * medianMs, `${workers} workers: median ${medianMs} ms, slowest ${slowestMs} ms`)

@@ -38,7 +38,7 @@ async function sendSequentially(world: FakeWorld, client: Client, forMs: number)
 }
 
 t.test('during a minute of rejections, retries stay within the budget', async (t) => {
-  for (const hintMs of scaled([0, 100], [100])) {
+  for (const hintMs of [0, 100]) {
     const world = new FakeWorld()
     const client = world.client()
     await client.ready()
@@ -63,7 +63,7 @@ function peakFraction(atMs: readonly number[]): number {
 }
 
 t.test('clients rejected together with the same hint spread out their retries', async (t) => {
-  for (const hintMs of scaled([20, 300, 2_000], [300])) {
+  for (const hintMs of [20, 300, 2_000]) {
     const world = new FakeWorld()
     const clients = Array.from({ length: scaled(1_000, 300) }, () => world.client())
     await Promise.all(clients.map((client) => client.ready()))

@@ -2,7 +2,6 @@
 import type { Client } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 
@@ -64,7 +63,7 @@ claim("waiting for a pool's map succeeds", async (t, cluster) => {
   await cluster.until(worker.setPool('p', { settleMs: 0 }))
   await cluster.until(worker.pool('p').join('w1', { ttl: '1h' }))
   cluster.network.latencyMs = () => LATENCY_MS
-  for (const lengthMs of scaled([1_990, 2_010, 12_000], [2_010])) {
+  for (const lengthMs of [1_990, 2_010, 12_000]) {
     const machine = cluster.machine()
     const ready = cluster.client({ machine }).pool('p').ready({ timeout: '2s' })
     machine.stall(lengthMs)

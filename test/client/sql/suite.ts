@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type SqlStatement, sqlFence } from '@leasehold/client/fence'
 import type { Test } from 'tap'
-import { scaled } from '../../support/effort.js'
 import type { Connection, Database } from './databases.js'
 
 const GUIDE = new URL('../../../../docs/guides/fencing-a-database.md', import.meta.url)
@@ -50,8 +49,7 @@ type Fixture = Awaited<ReturnType<typeof createFixture>>
 export async function checkSqlFence(t: Test, database: Database): Promise<void> {
   const fixture = await createFixture(t, database)
   await checkStatements(t, fixture)
-  for (const begin of [[], ...scaled(database.transactions, database.transactions.slice(0, 1))])
-    await checkRaces(t, fixture, begin)
+  for (const begin of [[], ...database.transactions]) await checkRaces(t, fixture, begin)
 }
 
 async function checkStatements(t: Test, { one, table, jobs, soft, stored }: Fixture): Promise<void> {

@@ -1,7 +1,6 @@
 /** Which lost workers a pool replaces, and which tombstones it keeps. sweeps.long.ts covers more pool sizes. */
 import { lookbackOf, OK, OP, WORKER } from '@leasehold/protocol'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { detailOf, tokenOf } from '../../support/replies.js'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import type { PoolCommand } from '../model/pools.js'
@@ -18,11 +17,11 @@ const shape = (n: number, more: Partial<Shape> = {}): Shape => ({
 })
 
 t.test('a poisonous tenant is contained', async (t) => {
-  for (const one of shapes(scaled([12, 20], [12]), [[4, 2]])) sweepContainment(t, one, 15 * MINUTE_MS)
+  for (const one of shapes([12, 20], [[4, 2]])) sweepContainment(t, one, 15 * MINUTE_MS)
 })
 
 t.test('after a fleet is replaced, every tenant has a full shard of live workers', async (t) => {
-  for (const one of shapes(scaled([4, 8], [4]), [[4, 2]])) sweepReplacement(t, one)
+  for (const one of shapes([4, 8], [[4, 2]])) sweepReplacement(t, one)
   for (const one of shapes([1, 4], [[1, 0]])) sweepReplacement(t, one, true)
 })
 

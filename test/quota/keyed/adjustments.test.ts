@@ -3,7 +3,7 @@ import { ERRORS, EXCEEDED, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { detailOf } from '../../support/replies.js'
-import { type Call, FakeCluster, PER_KEY, scaledLimit } from './fixture.js'
+import { type Call, FakeCluster, PER_KEY } from './fixture.js'
 
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
@@ -47,9 +47,9 @@ t.test('settling refunds unused tokens and charges extra ones, even into debt', 
     t.equal(left(cluster, 1), 7)
     t.match(until(cluster, cluster.adjust(at, 'k', 9, 'b')), { code: OK })
     t.equal(left(cluster, 2), 0)
-    cluster.idle(2.5 * TOKEN_MS)
+    cluster.clock.advance(2.5 * TOKEN_MS)
     t.equal(left(cluster, 2), 0, 'the debt was two tokens')
-    cluster.idle(TOKEN_MS)
+    cluster.clock.advance(TOKEN_MS)
     t.equal(left(cluster, 2), 1)
   }
 })
@@ -106,7 +106,7 @@ t.test('an adjustment succeeds only once the leader confirms it', async (t) => {
   cluster.elect(0)
   cluster.replicas[1]!.partitioned = true
   t.match(until(cluster, cluster.adjust(1, 'k', null, 'c')), { code: ERRORS.OUTCOME_UNKNOWN.wire })
-  const many = Array.from({ length: scaledLimit(t, 'keyAdjustmentsMax') + 1 }, (_, n) =>
+  const many = Array.from({ length: QUOTA_LIMITS.keyAdjustmentsMax + 1 }, (_, n) =>
     cluster.adjust(1, 'k', null, `d${n}`),
   )
   t.match(many.at(-1)!.outcome, { code: ERRORS.OVERLOADED.wire })
@@ -146,7 +146,7 @@ t.test('takes and peeks of a key in debt report when the debt is repaid', async 
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 15 * TOKEN_MS) < 2_000, 'fifteen tokens must be refilled')
     t.ok(Math.abs(retryAfterMs - 6 * TOKEN_MS) < 2_000, 'five of them are debt')
-    cluster.idle(retryAfterMs)
+    cluster.clock.advance(retryAfterMs)
     t.ok(cluster.admits(at, 'k'))
   }
 })

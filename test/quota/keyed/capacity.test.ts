@@ -2,14 +2,14 @@
 import { ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, PER_KEY, scaledLimit } from './fixture.js'
+import { FakeCluster, PER_KEY } from './fixture.js'
 
 t.test('takes beyond the waiting limit get OVERLOADED, and all others are served', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
   let answered = 0
   const codes = new Map<number, number>()
-  const takes = scaledLimit(t, 'waitingMax') + 500
+  const takes = QUOTA_LIMITS.waitingMax + 500
   for (let n = 0; n < takes; n++) {
     cluster.take(1, [['q', `k${n}`, 40]], {
       done: ({ code }) => {

@@ -1,7 +1,7 @@
 /** A member is ready only once it has the per-key buckets, and never waits for them forever. */
-import type { createQuotas } from '@leasehold/server/quota'
+import { type createQuotas, QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, MemoryFiles, scaledLimit } from './fixture.js'
+import { FakeCluster, MemoryFiles } from './fixture.js'
 
 const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }
 
@@ -38,7 +38,7 @@ for (const members of [2, 3])
 
 t.test('a sync that takes several ticks must be complete', async (t) => {
   const cluster = withExhaustedKey(2)
-  const keys = Array.from({ length: 1.2 * scaledLimit(t, 'keyRowsPerTick') }, (_, at) => `key-${at}`)
+  const keys = Array.from({ length: 1.2 * QUOTA_LIMITS.keyRowsPerTick }, (_, at) => `key-${at}`)
   for (const key of keys) cluster.take(0, [['q', key, 10]])
   cluster.clock.advance(3_000)
   await cluster.restartWith(1, new MemoryFiles())

@@ -24,24 +24,15 @@ import {
   type Want,
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
-import { createQuotas, QUOTA_LIMITS, type QuotaService } from '@leasehold/server/quota'
+import { createQuotas, type QuotaService } from '@leasehold/server/quota'
 import type { DrawOutcome, DrawResult, Recipient, Replica } from '@leasehold/server/replica'
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
-import type { Test } from '#tap'
-import { scaled } from '../../support/effort.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 /** The real replica refuses to send a larger peer message. */
 const MESSAGE_BYTES_MAX = 131_072
 
 export const PER_KEY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }], perKey: true }
-
-/** Returns a limit, which at quick effort is lowered until the test ends. */
-export function scaledLimit(t: Test, name: keyof typeof QUOTA_LIMITS): number {
-  const full = QUOTA_LIMITS[name]
-  t.teardown(() => void Object.assign(QUOTA_LIMITS, { [name]: full }))
-  return Object.assign(QUOTA_LIMITS, { [name]: scaled(full) })[name]
-}
 
 /** The reply to a request. */
 export interface Outcome {
@@ -191,11 +182,6 @@ export class FakeCluster {
 
   get nowMs(): number {
     return this.clock.monotonicMs()
-  }
-
-  /** Lets idle time pass. At quick effort, each periodic timer runs only once. */
-  idle(ms: number): void {
-    this.clock[scaled('advance', 'stall')](ms)
   }
 
   set(name: string, spec: object = PER_KEY): void {

@@ -1,10 +1,10 @@
 /** A new leader continues from the newest copy of the buckets, even if it was partitioned or has just restarted. */
 import assert from 'node:assert/strict'
 import { EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
+import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import fc from '../../support/fast-check.js'
-import { FakeCluster, MemoryFiles, PER_KEY, scaledLimit } from './fixture.js'
+import { FakeCluster, MemoryFiles, PER_KEY } from './fixture.js'
 
 const LIMIT = 100
 
@@ -71,7 +71,7 @@ t.test('a member that becomes leader after a partition learns the takes and rese
 
 t.test('a leader with no buckets fetches a copy over several ticks, even if its first source fails', async (t) => {
   const { cluster, wait, left } = await setup()
-  const count = 2.2 * scaledLimit(t, 'keyRowsPerTick')
+  const count = 2.2 * QUOTA_LIMITS.keyRowsPerTick
   for (let n = 0; n < count; n++) cluster.admits(0, `k${n}`, 7)
   await wait(7)
   cluster.restart(1)
@@ -80,7 +80,7 @@ t.test('a leader with no buckets fetches a copy over several ticks, even if its 
   cluster.clock.advance(10)
   cluster.replicas[0]!.partitioned = true
   await wait(8)
-  t.same(new Set(Array.from({ length: 200 }, (_, n) => left(`k${n * scaled(500)}`))), new Set([93]))
+  t.same(new Set(Array.from({ length: 200 }, (_, n) => left(`k${n * 500}`))), new Set([93]))
 })
 
 t.test('a restarted leader fetches the fast-refilling buckets that its files omit', async (t) => {

@@ -2,7 +2,7 @@
 import { OK } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, type Outcome, PER_KEY, scaledLimit } from './fixture.js'
+import { FakeCluster, type Outcome, PER_KEY } from './fixture.js'
 
 t.test('the next leader continues from the replicated buckets', async (t) => {
   const cluster = new FakeCluster()
@@ -65,7 +65,7 @@ t.test('usage replicated under the old limit counts under the new one at the nex
 t.test('new usage is replicated within a second, even during a long full sync', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
-  const count = 1.5 * scaledLimit(t, 'keyRowsPerTick')
+  const count = 1.5 * QUOTA_LIMITS.keyRowsPerTick
   for (let n = 0; n < count; n++) cluster.admits(0, `early-${n}`, 1)
   cluster.clock.advance(4 * QUOTA_LIMITS.syncMs)
   cluster.elect(1)

@@ -52,7 +52,7 @@ t.test('usage carries over a change of plan, at any member and to the next leade
     cluster.clock.advance(QUOTA_LIMITS.syncMs)
     cluster.elect(2)
     t.same(left(0, 'pro'), [30, 100])
-    cluster.idle(0.65 * HOUR_MS)
+    cluster.clock.advance(0.65 * HOUR_MS)
     t.same(
       [left(1), left(1, 'pro')],
       [
@@ -130,9 +130,9 @@ t.test('a take denied under a lower plan gets an accurate retry time', async (t)
     const { retryAfterMs, remaining, resetMs } = EXCEEDED.decode(fields)
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'the bucket is full when it is full under pro')
-    cluster.idle(0.5 * HOUR_MS)
+    cluster.clock.advance(0.5 * HOUR_MS)
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'ten are still missing')
-    cluster.idle(retryAfterMs - 0.5 * HOUR_MS)
+    cluster.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
     t.match(take(at, 1), { code: OK })
   }
 })

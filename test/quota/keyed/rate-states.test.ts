@@ -57,7 +57,7 @@ t.test('takes, peeks, waits and adjustments report each rate, at any member', as
     t.equal(summary(wait(at, 5, 1_000)), '30d 45, 1h 5')
     const adjusted = ADJUSTED.decode(outcomeOf(cluster.adjust(at, 'k', 15, 'a')).fields)
     t.equal(summary(adjusted), '30d 30, 1h 0 exhausted')
-    cluster.idle(3_600_000)
+    cluster.clock.advance(3_600_000)
     t.equal(summary(take(at, 31)), '30d 30 exhausted, 1h 50')
     t.equal(summary(take(at, 40, TAKE.upTo)), '30d 0, 1h 20')
   }

@@ -6,7 +6,6 @@ import { oldGenerationBytes } from '#server/member/heap-limit.js'
 import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import t from '#tap'
 import { reloaded } from '../../machine/driver.js'
-import { scaled } from '../../support/effort.js'
 import type { MemoryMember } from '../../support/memory-member.js'
 import { RecordingTelemetry } from '../../support/real.js'
 import { detailOf, tokenOf } from '../../support/replies.js'
@@ -59,7 +58,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
   })
 }
 
-for (const count of scaled([1, 3, 5], [3])) {
+for (const count of [1, 3, 5]) {
   t.test(`${count} members: renewals, releases and reads continue, and releasing ends the rejections`, async (t) => {
     const cluster = await startCluster(count, 1, { stateBytesMax: BUDGET })
     const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)

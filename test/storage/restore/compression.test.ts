@@ -41,7 +41,7 @@ async function historyOf(events: number, perSegment: number): Promise<Buffer> {
   return backupOf(peer)
 }
 
-for (const perSegment of scaled([1, 20, 2_000], [20]))
+for (const perSegment of [1, 20, 2_000])
   t.test(`49 backups of 1 GiB of history fit in 20 GiB, at ${perSegment} events per write`, async (t) => {
     const plain = await historyOf(2_000, perSegment)
     const compressed = await compress(plain)

@@ -2,7 +2,6 @@
 import { historySeq } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 
 t.test('a crash at any step leaves either the complete old state or the complete new one', async (t) => {
@@ -10,7 +9,7 @@ t.test('a crash at any step leaves either the complete old state or the complete
   for (let row = 0; row < 3_000; row += 1) from.table.set(`many-${row}`, `${row}`)
   await from.append(81, 82, 2, true)
   const chunks = await readChunks(from.store)
-  for (const unsynced of (['lost', 'kept'] as const).slice(0, scaled(2, 1))) {
+  for (const unsynced of ['lost', 'kept'] as const) {
     const disk = new MemoryDisk()
     const to = await laggingPeer(disk)
     for (let row = 0; row < 1_500; row += 1) to.table.set(`old-${row}`, `${row}`)

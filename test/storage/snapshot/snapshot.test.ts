@@ -6,7 +6,6 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk } from '@leasehold/server/ports'
 import { CHUNK_BYTES_MAX, MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
-import { scaled } from '../../support/effort.js'
 import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { allEvents, PlainTable } from '../support/fixtures.js'
 
@@ -157,8 +156,7 @@ t.test(
     ]
     for (let at = 0; at < chunks.length; at += 1) {
       const last = chunks[at]!.length - 1
-      for (const byte of scaled([0, 4, 6, 7, 10, 11, last], [last]))
-        badInputs.push([`${at} at ${byte}`, flipped(at, byte)])
+      for (const byte of [0, 4, 6, 7, 10, 11, last]) badInputs.push([`${at} at ${byte}`, flipped(at, byte)])
       badInputs.push([`${at} missing`, chunks.toSpliced(at, 1)])
       badInputs.push([`${at} twice`, chunks.toSpliced(at, 0, chunks[at]!)])
       badInputs.push([`${at} cut`, chunks.toSpliced(at, 1, chunks[at]!.subarray(0, -1))])
