@@ -5,12 +5,15 @@ import { type RequestOptions, request as secure } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
+import { ELECTION_TIMEOUT_MS } from '@leasehold/server/log'
 import type { Test } from 'tap'
 import { parseRule } from '#server/cli/flags/role-rules.js'
 import { createLogger } from '#server/cli/process/logger.js'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
 import { type RunningServer, type ServerConfig, startServer } from '#server/member/server.js'
 import { inProcess, scratch } from '../support/process.js'
+import { ignoreStalls } from '../support/stalls.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 
 export interface HttpResult {
   readonly status: number
@@ -33,6 +36,7 @@ export class AccessFixture {
 
   constructor(t: Test) {
     this.#t = t
+    ignoreStalls(t)
     this.folder = scratch(t)
     t.teardown(() => this.stop())
   }
@@ -60,6 +64,8 @@ export class AccessFixture {
       dataPath: join(this.folder, 'data'),
       address: { host: '127.0.0.1', port: 0 },
       version: '0',
+      // The timeouts for a slow disk grow with it.
+      electionTimeoutMs: ELECTION_TIMEOUT_MS.max,
       telemetry: new ServerTelemetry(createLogger({ level: 'debug', format: 'json', memberId: 'n1', write })),
       fatal: (error) => this.#t.error(error),
       ...config,
@@ -130,7 +136,7 @@ export class AccessFixture {
   }
 
   client(options: Partial<ClientOptions>): Client {
-    const client = createClient({ endpoints: [this.url], timeout: '1m', ...options })
+    const client = createClient({ endpoints: [this.url], timeout: HANG_MS, ...options })
     this.#t.teardown(() => client.close())
     return client
   }
@@ -140,10 +146,7 @@ export class AccessFixture {
   }
 }
 
-/** Polls a condition. Throws after about 30 s. */
+/** `waitFor`, with the condition's code as its name. */
 export async function eventually(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (let tries = 0; !(await holds()); tries++) {
-    if (tries === 3_000) throw new Error(`timed out waiting for ${holds}`)
-    await new Promise((resolve) => setTimeout(resolve, 10))
-  }
+  await waitFor(String(holds), holds)
 }

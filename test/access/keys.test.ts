@@ -122,8 +122,7 @@ t.test('access init prints the admin key even if the response is lost', async (t
   const port = await listenOnFreePort(t, server)
   const init = ['access', 'init', '--url', `http://127.0.0.1:${port}`]
   t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it was registered/ })
-  await new Promise((resolve) => server.close(resolve))
-  t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing is listening/ })
+  t.match(await inProcess(init.with(-1, 'http://127.0.0.1:1')), { code: 3, out: /^$/, err: /nothing is listening/ })
 })
 
 t.test('only the exact key is accepted', async (t) => {

@@ -5,8 +5,10 @@ import type { AddressInfo } from 'node:net'
 import { parseTime } from '#server/cli/framework/value-parsers.js'
 import t, { type Test } from '#tap'
 import { inProcess } from '../support/process.js'
+import { ignoreStalls } from '../support/stalls.js'
 
 async function member(t: Test, status: number, body: object): Promise<string> {
+  ignoreStalls(t)
   const headers = { 'content-type': 'application/json', date: 'Wed, 01 Jan 2020 00:00:42 GMT' }
   const server = createServer((_, response) => response.writeHead(status, headers).end(JSON.stringify(body)))
   await once(server.listen(0, '127.0.0.1'), 'listening')

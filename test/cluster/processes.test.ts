@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import t from '#tap'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
@@ -19,14 +20,21 @@ class Load {
   async #work(client: Client, name: string): Promise<void> {
     while (!this.#stopped) {
       try {
-        const lease = await client.acquire(name, { ttl: '30s', wait: '30s', timeout: '30s' })
+        const lease = await client.acquire(name, { ttl: '1h', wait: HANG_MS })
         this.tokens.push(lease.token)
         await sleep(20)
-        await lease.release({ timeout: '30s' })
+        await lease.release()
       } catch (error) {
         this.errors.push(String(error))
       }
     }
+  }
+
+  /** Waits for five more cycles, whether or not they succeed. */
+  async progress(): Promise<void> {
+    const cycles = () => this.tokens.length + this.errors.length
+    const before = cycles()
+    await waitFor('the load makes progress', () => cycles() >= before + 5)
   }
 
   async stop(): Promise<void> {
@@ -81,31 +89,30 @@ t.test(
     const first = await cluster.serve(...NAMES)
     const endpoints = NAMES.map((name) => cluster.url(name))
     const clients: Client[] = []
-    // The long timeout keeps requests from failing on a busy machine.
     const client = (name: string) => {
-      const created = createClient({ endpoints, name, timeout: '60s' })
+      const created = createClient({ endpoints, name, timeout: HANG_MS })
       clients.push(created)
       return created
     }
     t.teardown(() => Promise.all(clients.map((one) => one.close())))
 
     const owner = client('owner')
-    const held = await Promise.all(Array.from({ length: 20 }, (_, i) => owner.acquire(`held/${i}`, { ttl: '5m' })))
-    const queue = await owner.acquire('queue', { ttl: '5m' })
+    const held = await Promise.all(Array.from({ length: 20 }, (_, i) => owner.acquire(`held/${i}`, { ttl: '1h' })))
+    const queue = await owner.acquire('queue', { ttl: '1h' })
     const { order, waits } = await queueWaiters(owner, client)
     const { seen, watching } = await startWatch(client('watcher'))
     const loads = Array.from({ length: 6 }, (_, i) => new Load(client(`load-${i}`), `load/${i}`))
-    await sleep(500)
+    await Promise.all(loads.map((load) => load.progress()))
     await cluster.kill(first, 'SIGKILL')
     const others = NAMES.filter((name) => name !== first)
     for (const name of others) await cluster.until(name, ({ leader }) => leader !== null && leader !== first)
-    await sleep(500)
+    await Promise.all(loads.map((load) => load.progress()))
     cluster.start(first)
     const second = await cluster.settled(...NAMES)
     await cluster.kill(second, 'SIGTERM')
     const rest = NAMES.filter((name) => name !== second)
     for (const name of rest) await cluster.until(name, ({ leader }) => leader !== null && leader !== second)
-    await sleep(500)
+    await Promise.all(loads.map((load) => load.progress()))
     await Promise.all(loads.map((load) => load.stop()))
 
     for (const { errors } of loads) t.same(errors, [], 'no caller saw an error')

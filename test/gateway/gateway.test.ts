@@ -10,6 +10,7 @@ import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
 import { timeoutScaleOf } from '@leasehold/server/log'
 import { createQuotas } from '@leasehold/server/quota'
 import { Credentials, TlsClientPort } from '@leasehold/server/tls'
+import { freePorts } from '#bench/system/ports.js'
 import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
 import { GATEWAY_LIMITS } from '#server/gateway/limits.js'
 import { requestKey } from '#server/gateway/request-key.js'
@@ -20,7 +21,7 @@ import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../http/support/fake-quota-service.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { memoryReplica, serve } from '../support/member.js'
-import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { midMonthClock, RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { send } from './send.js'
 
@@ -32,7 +33,7 @@ const SLOW = 'timeoutMs=10000'
 
 async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
   const telemetry = new RecordingTelemetry()
-  const replica = await memoryReplica({ bootstrapped: true })
+  const replica = await memoryReplica({ bootstrapped: true, clock: midMonthClock })
   const shared = { replica, clock: realClock, random: realRandom, telemetry }
   const quotas = createQuotas(shared)
   await quotas.load()
@@ -44,7 +45,7 @@ async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides
   const intake = createIntake({ ...shared, quotas, ...overrides, clock: { ...clock, after } })
   const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
   const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
-  const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 })
+  const { port } = await gateway.listen({ host: '127.0.0.1', port: (await freePorts(1))[0]! })
   t.teardown(async () => {
     isEnding = true
     await gateway.close()
@@ -136,14 +137,18 @@ t.test('decisions', async (t) => {
   t.match(await check(`typo?whenUnavailable=allow&${SLOW}`), failure(404, 'QUOTA_NOT_FOUND'))
   for (const rule of ['api/keys?', 'shared?header=k&', 'api/keys?header=k&plan=typo&'])
     t.match(await check(rule + SLOW), failure(400, 'INVALID_ARGUMENT'), rule)
-  const untrusted = await check('api/keys?by=address', { 'x-forwarded-for': '1.2.3.4' }, { localAddress: '127.0.0.2' })
-  t.match(untrusted, { status: 403, body: /127\.0\.0\.2, in --trusted-proxies/ })
   t.match(await check('shared', {}, { method: 'POST' }), { status: 405, headers: { allow: 'GET' } })
   t.match(await send(port, '/v1/quotas'), failure(404, 'ROUTE_NOT_FOUND'))
   t.equal(telemetry.requests.length, telemetry.receivedCount, 'every request is counted once')
   t.ok(
     telemetry.logs.some(({ event, fields }) => event === 'gateway check failed' && fields.code === 'QUOTA_NOT_FOUND'),
   )
+})
+
+t.test('only a trusted proxy may name an address', async (t) => {
+  const { check } = await fixture(t, { proxies: new TrustedProxies('192.0.2.1') })
+  const untrusted = await check('api/keys?by=address', { 'x-forwarded-for': '1.2.3.4' })
+  t.match(untrusted, { status: 403, body: /127\.0\.0\.1, in --trusted-proxies/ })
 })
 
 t.test('a shadow quota sends no RateLimit headers, from its first token on', async (t) => {

@@ -223,7 +223,7 @@ t.test('unknown routes get 404 and unsupported methods get 405', async (t) => {
 })
 
 t.test('malformed or slow requests get an error and their connection is closed', async (t) => {
-  const { port } = await start(t, SHORT_TIMEOUTS)
+  const [{ port }, impatient] = [await start(t), await start(t, SHORT_TIMEOUTS)]
   for (const [bytes, status, pattern] of [
     ['\x16\x03\x01garbage\r\n\r\n', 400, /malformed HTTP/],
     ['FOO /v1/leases HTTP/1.1\r\n\r\n', 400, /malformed HTTP/],
@@ -244,7 +244,7 @@ t.test('malformed or slow requests get an error and their connection is closed',
   ] as const)
     assertProblem(
       t,
-      await exchange(port, bytes),
+      await exchange(status === 408 ? impatient.port : port, bytes),
       status,
       'INVALID_ARGUMENT',
       pattern,
@@ -260,7 +260,7 @@ t.test('malformed or slow requests get an error and their connection is closed',
 t.test('a non-WebSocket upgrade is ignored, and a bad WebSocket handshake is rejected', async (t) => {
   const { port } = await start(t)
   const offer = ['Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c', 'HTTP2-Settings: AAMAAABkAAQAAP__']
-  const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer), 1_000)
+  const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer))
   t.equal(answer.status, 200)
   const webSocket = ['Connection: Upgrade', 'Upgrade: websocket', 'Sec-WebSocket-Version: 13']
   const key = 'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=='
@@ -275,6 +275,6 @@ t.test('a non-WebSocket upgrade is ignored, and a bad WebSocket handshake is rej
     const bytes = request('GET', path, undefined, headers)
       .toString()
       .replace('Connection: close\r\n', headers.length > 0 ? '' : 'Connection: close\r\n')
-    assertProblem(t, await exchange(port, bytes, 1_000), status, code, pattern, `${path} ${headers.length}`)
+    assertProblem(t, await exchange(port, bytes), status, code, pattern, `${path} ${headers.length}`)
   }
 })

@@ -4,7 +4,7 @@ import { createHttp } from '@leasehold/server/http'
 import t, { type Test } from '#tap'
 import { RawSession } from '../support/raw-session.js'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
-import { until } from '../support/until.js'
+import { until, waitFor } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 async function startAtLimit(t: Test) {
@@ -61,7 +61,8 @@ t.test('a rejected WebSocket handshake closes its connection, whichever check re
   const { app, port, sessions } = await startAtLimit(t)
   for (const session of sessions) session.terminate()
   const open = () => new Promise((resolve) => app.server.getConnections((_error, count) => resolve(count)))
-  while ((await open()) !== 0) await new Promise((resolve) => setTimeout(resolve, 5))
+  const allClosed = () => waitFor('the server has no connections', async () => (await open()) === 0)
+  await allClosed()
   const upgrade = 'Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n'
   for (const [path, headers] of [
     ['/v1/session', `Sec-WebSocket-Key: short\r\n`],
@@ -72,5 +73,5 @@ t.test('a rejected WebSocket handshake closes its connection, whichever check re
     socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n${upgrade}${headers}\r\n`)
     t.match(await readUntilClosed(socket), /^HTTP\/1.1 4\d\d /)
   }
-  t.equal(await open(), 0)
+  await allClosed()
 })

@@ -191,7 +191,7 @@ t.test('closing is idempotent, and takes bounded time with connections open', as
     headers: { 'content-type': 'application/json' },
     duplex: 'half',
   } as RequestInit).catch((error: Error) => error)
-  await new Promise((resolve) => setTimeout(resolve, 50))
+  await until(() => served.telemetry.receivedCount === 1)
   await Promise.all([served.close(), served.close()])
   t.type(await stuck, Error, 'a request that never ends does not block shutdown')
 })
@@ -211,8 +211,8 @@ t.test('requests admitted before shutdown are answered, over both HTTP and sessi
   const renewal = session.send(OP.renew, ['a', 1])
   await until(() => replica.submitted.length === 2)
   const closed = served.close()
-  await until(() => replica.submitted.length === 2 && session.open)
-  await new Promise((resolve) => setTimeout(resolve, 30))
+  // The member announces its shutdown to the session.
+  await until(() => session.received > 0)
   const late = session.send(OP.renew, ['a', 1])
   t.match(await late.last, { code: ERRORS.SHUTTING_DOWN.wire }, 'later requests are rejected')
   for (const { to, id, attempt, command } of replica.submitted) {

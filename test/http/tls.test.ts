@@ -3,29 +3,37 @@ import { once } from 'node:events'
 import { Agent, get } from 'node:https'
 import { connect as connectPlain, createConnection, createServer } from 'node:net'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
-import { createClient, type TlsOptions } from '@leasehold/client'
+import { type Client, createClient, type TlsOptions } from '@leasehold/client'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../support/listen.js'
 import { realClock } from '../support/real.js'
-import { until } from '../support/until.js'
+import { HANG_MS, until, waitFor } from '../support/until.js'
 import { TlsFixture } from './support/tls-fixture.js'
 
 function connectClient(t: Test, fixture: TlsFixture, tls: TlsOptions = {}, url = fixture.url) {
   const client = createClient({
     endpoints: [url],
     name: 'c',
-    timeout: '5s',
+    timeout: HANG_MS,
     tls: { ca: fixture.authority.cert, ...tls },
   })
   t.teardown(() => client.close())
   return client
 }
 
+/** The error message of a call, once a handshake has had the time to fail. */
+function handshakeFailure(client: Client): Promise<string> {
+  return waitFor('the handshake fails', async () => {
+    const message = await client.get('a', { timeout: 100 }).then(() => 'it succeeded', String)
+    return !/not connected yet|not completed? the handshake/.test(message) && message
+  })
+}
+
 t.test('sessions and HTTP requests work over TLS', async (t) => {
   const fixture = await TlsFixture.open(t)
   const client = connectClient(t, fixture, {}, fixture.url.replace('https', 'wss'))
-  const lease = await client.acquire('billing', { ttl: '5s' })
+  const lease = await client.acquire('billing', { ttl: '1h' })
   await lease.renew()
   t.match(await fixture.get('/v1/leases/billing'), { status: 200, text: /"token":1/ })
   const offer = { connection: 'upgrade, http2-settings', upgrade: 'h2c', 'http2-settings': 'AAMAAABk' }
@@ -42,23 +50,19 @@ t.test('a plaintext client gets a helpful error and does not affect others', asy
   garbage.on('error', () => {})
   garbage.write('\x16\x03\x01\x02\x00garbage'.repeat(100))
   await once(garbage, 'close')
-  const error = await connectClient(t, fixture, {}, fixture.url.replace('https', 'http'))
-    .get('a', { timeout: 500 })
-    .catch((e) => e)
-  t.match(error.message, /use https/)
+  const plaintext = connectClient(t, fixture, {}, fixture.url.replace('https', 'http'))
+  t.match(await handshakeFailure(plaintext), /use https/)
   t.match(await fixture.get('/healthz'), { status: 200 })
 })
 
 t.test('the client rejects an untrusted server and explains why', async (t) => {
   const fixture = await TlsFixture.open(t)
   const other = connectClient(t, fixture, { ca: new CertificateAuthority('other').cert })
-  t.match(await other.get('a', { timeout: 500 }).catch((e) => e), { message: /authority.*tls.ca/ })
+  t.match(await handshakeFailure(other), /authority.*tls.ca/)
   fixture.write(fixture.authority.issue('elsewhere', { names: ['elsewhere'] }))
   const elsewhere = connectClient(t, fixture, {}, fixture.url.replace('127.0.0.1', 'localhost'))
   await fixture.credentials.reload()
-  t.match(await elsewhere.get('a', { timeout: 500 }).catch((e) => e), {
-    message: /localhost. is not in the cert's altnames/,
-  })
+  t.match(await handshakeFailure(elsewhere), /localhost. is not in the cert's altnames/)
 })
 
 t.test('a server name replaces the host in verification, and nothing else', async (t) => {
@@ -68,10 +72,7 @@ t.test('a server name replaces the host in verification, and nothing else', asyn
   const tunnel = fixture.url.replace('127.0.0.1', 'localhost')
   for (const servername of ['lh.prod.svc', 'N1.lh.prod.svc'])
     t.equal(await connectClient(t, fixture, { servername }, tunnel).get('a'), null)
-  const failure = (tls: TlsOptions) =>
-    connectClient(t, fixture, tls)
-      .get('a', { timeout: 1_000 })
-      .catch((error) => error.message)
+  const failure = (tls: TlsOptions) => handshakeFailure(connectClient(t, fixture, tls))
   t.match(
     await Promise.all([
       // The certificate covers the endpoint's IP address, which must no longer count.
@@ -179,7 +180,7 @@ t.test('a new certificate is served without a restart, and an invalid one is nev
     return serialNumber
   }
   const before = await serial()
-  const held = await connectClient(t, fixture).acquire('a')
+  const held = await connectClient(t, fixture).acquire('a', { ttl: '1h' })
   const next = fixture.authority.issue('member')
   fixture.write({ ...next, cert: next.cert.slice(0, 300) })
   await fixture.credentials.reload()

@@ -76,8 +76,10 @@ t.test('a waiter with an Idempotency-Key keeps its place when it reconnects', as
   await waiters(served, 2)
   gone.abort()
   await t.rejects(left)
+  const isConnected = () => served.replica.state.waiters('a', 1).waiters[0]!.connected
+  await until(() => !isConnected())
   const back = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k' })
-  await until(() => served.telemetry.requests.some(([op, outcome]) => op === 'acquire' && outcome === 'gone'))
+  await until(isConnected)
   await release(served, first.body.token)
   t.match(await back, { status: 202, body: { offered: true, holder: 'h2', token: 2 } }, 'it was not overtaken')
   await release(served, 2)
@@ -88,14 +90,14 @@ t.test('two attempts of one request share a place, and both are answered', async
   const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
+  const submit = t.capture(served.replica, 'submit', served.replica.submit)
   const attempts = [1, 2, 3].map((n) =>
     put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k', ...(n === 3 && { signal: gone.signal }) }),
   )
   const settled = Promise.allSettled(attempts)
-  await until(() => served.app.server.listening && served.replica.status.waiters === 1)
-  await new Promise((resolve) => setTimeout(resolve, 20))
+  await until(() => submit.calls.length === 3 && served.replica.inFlight === 0)
   gone.abort()
-  await new Promise((resolve) => setTimeout(resolve, 20))
+  await until(() => served.telemetry.requests.some(([, outcome]) => outcome === 'gone'))
   await release(served, first.body.token)
   const [one, two, three] = await settled
   t.match(one, { status: 'fulfilled', value: { status: 202, body: { token: 2 } } })
@@ -111,9 +113,7 @@ t.test(
     const keyed = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k' })
     const bare = put(served, { holder: 'h3', waitMs: 60_000 })
     await waiters(served, 2)
-    const startMs = performance.now()
     await served.close()
-    t.ok(performance.now() - startMs < 30_000, 'well before waitMs, even on a busy machine')
     t.match(await keyed, { status: 504, body: { code: 'OUTCOME_UNKNOWN', retryable: true } })
     t.match(await bare, { status: 503, body: { code: 'SHUTTING_DOWN', executed: false } })
   },

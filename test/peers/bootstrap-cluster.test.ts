@@ -6,6 +6,7 @@ import {
   TcpTransport,
   VERSIONS,
 } from '@leasehold/server/peers'
+import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -33,10 +34,11 @@ class TestMember {
   get peer(): string {
     return `${this.id}@${this.directoryId}`
   }
-  /** Opens the listener to learn its port. Queries are rejected until the bootstrap starts. */
+  /** Listens on a port that stays free during a crash. Queries are rejected until the bootstrap starts. */
   async reserve(): Promise<void> {
+    this.port = (await freePorts(1))[0]!
+    this.peerListener = this.#newListener()
     await this.peerListener.open()
-    this.port = this.peerListener.port
   }
   bootstrap(all: readonly TestMember[]): Promise<ClusterFacts> {
     return bootstrapCluster({

@@ -44,8 +44,9 @@ class Relay {
         other.on('drain', () => {
           if (!this.#held) one.resume()
         })
-        one.on('error', () => this.#end(tunnel))
-        one.on('close', () => this.#end(tunnel))
+        one.on('error', () => {})
+        // With small socket buffers, some of what it sent is still to be written.
+        one.on('close', () => other.destroySoon())
         if (this.#held) one.pause()
       }
     })
@@ -142,7 +143,7 @@ export class TcpFixture implements TransportFixture {
     return until(holds)
   }
   wait(ms: number): Promise<void> {
-    return new Promise((resolve) => setTimeout(resolve, ms))
+    return new Promise((resolve) => realClock.after(ms, resolve))
   }
   hold(a: PeerId, b: PeerId): void {
     for (const relay of this.#between(a, b)) relay.hold(true)

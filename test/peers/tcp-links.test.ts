@@ -10,6 +10,7 @@ import {
   type Versions,
 } from '@leasehold/server/peers'
 import { CHANNEL, type Clock } from '@leasehold/server/ports'
+import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -95,7 +96,7 @@ t.test('raising the minimum format closes links to older peers, and rejects them
   next.transport.peers([old, other])
   other.transport.peers([old, next])
   old.transport.peers([next, other])
-  await until(() => [A, 'n3@d3'].every((peer) => next.transport.isLinked(peer)))
+  await until(() => [A, 'n3@d3'].every((peer) => next.transport.isLinked(peer)) && old.transport.isLinked('n3@d3'))
   next.seen.events.length = 0
   next.transport.setMinFormat(2)
   next.transport.setMinFormat(2)
@@ -137,8 +138,8 @@ t.test('simultaneous dials yield one link and one event, without a retry', async
 })
 
 t.test('a restarted peer reconnects at once by dialing, even if the other side does not redial', async (t) => {
-  const b = await member(t, B)
-  const port = Number(b.address.split(':')[1])
+  const port = (await freePorts(1))[0]!
+  const b = await member(t, B, { port })
   const a = await member(t, A, { clock: noRedialClock })
   introduce(a, b)
   await until(() => a.transport.isLinked(B))
@@ -178,30 +179,27 @@ function counting(): { sockets: Sockets; writes: () => number } {
 
 t.test('messages sent in one event-loop iteration go out in one write, consensus first', async (t) => {
   const { sockets, writes } = counting()
-  const a = await member(t, A, { sockets })
-  const b = await member(t, B)
+  // A ping would add a write.
+  const clock: Clock = { ...realClock, every: () => () => {} }
+  const a = await member(t, A, { sockets, clock })
+  const b = await member(t, B, { clock })
   introduce(a, b)
   await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
-  // Retry if a ping happens to add a write.
-  for (let tries = 0; ; tries++) {
-    if (tries === 20) throw new Error('the messages never shared one write')
-    const before = writes()
-    const from = b.seen.events.length
-    for (let n = 0; n < 50; n++) {
-      for (const channel of [CHANNEL.bulk, CHANNEL.forward, CHANNEL.raft]) {
-        a.transport.send(B, channel, numbered(n, n * 100))
-      }
+  const before = writes()
+  const from = b.seen.events.length
+  for (let n = 0; n < 50; n++) {
+    for (const channel of [CHANNEL.bulk, CHANNEL.forward, CHANNEL.raft]) {
+      a.transport.send(B, channel, numbered(n, n * 100))
     }
-    t.equal(writes(), before, 'nothing is written before the iteration ends')
-    await until(() => b.seen.events.length >= from + 150)
-    if (writes() !== before + 1) continue
-    const channels = b.seen.events.slice(from).map((event) => (event.kind === 'message' ? event.channel : 0))
-    t.same(
-      channels,
-      [1, 2, 3].flatMap((channel) => new Array(50).fill(channel)),
-    )
-    return
   }
+  t.equal(writes(), before, 'nothing is written before the iteration ends')
+  await until(() => b.seen.events.length >= from + 150)
+  t.equal(writes(), before + 1)
+  const channels = b.seen.events.slice(from).map((event) => (event.kind === 'message' ? event.channel : 0))
+  t.same(
+    channels,
+    [1, 2, 3].flatMap((channel) => new Array(50).fill(channel)),
+  )
 })
 
 t.test('a stall of this process does not time out its links', async (t) => {
@@ -209,7 +207,7 @@ t.test('a stall of this process does not time out its links', async (t) => {
   let addedMs = 0
   const clock: Clock = {
     ...realClock,
-    monotonicMs: () => performance.now() + addedMs,
+    monotonicMs: () => realClock.monotonicMs() + addedMs,
     every: (periodMs, task) =>
       realClock.every(periodMs, () => {
         addedMs += 10_000
@@ -248,7 +246,7 @@ t.test('links and redial timers do not keep the process alive', async (t) => {
   t.teardown(() => child.kill('SIGKILL'))
   let output = ''
   child.stdout.on('data', (chunk) => (output += chunk))
-  const [code] = await once(child, 'exit')
+  const [code] = await once(child, 'close')
   t.same([code, output], [0, 'linked\n'])
 })
 

@@ -2,13 +2,14 @@
 import { createHttp, type HttpOptions } from '@leasehold/server/http'
 import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
-import type { Telemetry } from '@leasehold/server/ports'
+import type { Clock, Telemetry } from '@leasehold/server/ports'
 import type { Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
 import { assembleReplica } from './memory-member.js'
 import { RecordingTelemetry, realClock, realRandom } from './real.js'
 
 export interface ReplicaSetup {
+  readonly clock?: Clock
   readonly telemetry?: Telemetry
   readonly machine?: Partial<MachineLimits>
   /** Bootstraps a one-member cluster, which uses the newest format. By default there are no members and format 1. */

@@ -1,5 +1,6 @@
 /** Raw HTTP over a socket, for requests that no client library would send. */
 import { connect } from 'node:net'
+import { HANG_MS } from './until.js'
 
 export interface RawResponse {
   /** 0 if no status line was received. */
@@ -8,12 +9,12 @@ export interface RawResponse {
   readonly body: string
 }
 
-/** Sends the bytes and returns the response, once the server closes the connection or `timeoutMs` passes. */
-export function exchange(port: number, bytes: string | Buffer, timeoutMs = 10_000): Promise<RawResponse> {
+/** Sends the bytes and returns the response, once the server closes the connection or HANG_MS passes. */
+export function exchange(port: number, bytes: string | Buffer): Promise<RawResponse> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')
     const chunks: Buffer[] = []
-    const timer = setTimeout(() => socket.destroy(), timeoutMs)
+    const timer = setTimeout(() => socket.destroy(), HANG_MS)
     socket.on('data', (chunk) => chunks.push(chunk))
     socket.on('error', () => {})
     socket.on('close', () => {

@@ -1,6 +1,7 @@
 /** The shell that runs documentation examples: output, exit codes, and blocks that never finish. */
 import { tmpdir } from 'node:os'
 import t from '#tap'
+import { waitFor } from '../support/until.js'
 import { Terminal } from './terminal.js'
 
 const terminal = () => new Terminal(tmpdir(), process.env)
@@ -15,9 +16,9 @@ t.test('blocks run in one shell, each with its own output and code', async (t) =
 t.test('a block that times out is reported with its output, and is killed when the terminal closes', async (t) => {
   const shell = terminal()
   const { output } = await shell.run('echo $$')
-  await t.rejects(
-    shell.run('echo begun; until false; do sleep 0.1; done', 500),
-    /of:\necho begun.*printed so far: begun/s,
+  await t.rejects(shell.run('echo begun; until false; do sleep 0.1; done', 1), /of:\necho begun/)
+  await waitFor('a timeout reports the output', () =>
+    shell.run('', 1).catch(({ message }) => /printed so far: begun/.test(message)),
   )
   await shell.close()
   await shell.close()

@@ -53,7 +53,7 @@ const MEMBER_REJECTIONS: ReadonlyMap<unknown, Verdict> = new Map([
 const IN_DOUBT = '; the request may or may not have been executed'
 
 /** Plain timers: Node 20 may garbage-collect an `AbortSignal.timeout` inside `AbortSignal.any` before it fires. */
-const systemClock: FailoverClock = {
+export const systemClock: FailoverClock = {
   monotonicMs: () => performance.now(),
   after(delayMs, task) {
     const timer = setTimeout(task, Math.min(delayMs, 2 ** 31 - 1))

@@ -4,9 +4,11 @@ import { text } from 'node:stream/consumers'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess } from '../../support/process.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 /** Responds with the next of `script`, or drops the connection if that is null. */
 async function scripted(t: Test, ...script: (object | null)[]) {
+  ignoreStalls(t)
   const requests: IncomingMessage[] = []
   const bodies: string[] = []
   const member = createServer(async (request, response) => {

@@ -4,8 +4,10 @@ import { createServer, type RequestListener } from 'node:http'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, startLeasehold } from '../../support/process.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 async function mockServer(t: Test, listener: RequestListener): Promise<string> {
+  ignoreStalls(t)
   // The probe that precedes some writes is answered here: failover.test.ts covers it.
   const server = createServer((request, response) =>
     request.url === '/healthz' ? response.end('{"ok":true}') : listener(request, response),

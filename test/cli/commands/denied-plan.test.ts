@@ -1,8 +1,9 @@
 /** The CLI shows a key under the plan that its takes name, against an in-memory member. */
 import t from '#tap'
+import { midMonthClock } from '../../support/real.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
-const { run, ok, state } = await applyCluster(t)
+const { run, ok, state } = await applyCluster(t, { clock: midMonthClock })
 const ASSUMED = 'assuming the default limit; if takes of this key name a plan, use "quota key" with --under-plan\n'
 const NAMED = 'under plan trial, which its last denied take named'
 

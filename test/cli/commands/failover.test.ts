@@ -2,6 +2,7 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { LIMITS } from '@leasehold/protocol'
+import { freePorts } from '#bench/system/ports.js'
 import { type FailoverClock, failover, OPEN_MAX, TRIES_MAX, type Verdict } from '#server/cli/api/failover.js'
 import {
   type ApiRequest,
@@ -11,7 +12,11 @@ import {
   isInDoubt,
 } from '#server/cli/api/http-client.js'
 import t, { type Test } from '#tap'
+import { loopbackMissing } from '../../support/loopback.js'
+import { realClock } from '../../support/real.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
+
+const addressesMissing = await loopbackMissing('127.0.0.4')
 
 /** The outcome of an attempt: a response, silence, or a failure after some time. */
 type Behavior = 'answers' | 'silent' | { readonly verdict: Verdict; readonly afterMs: number }
@@ -97,11 +102,8 @@ async function listen(t: Test, listener: RequestListener, host = '127.0.0.1', po
 
 /** Hedges come ten times sooner; the timeout of a minute is left as it is. */
 const fastClock: FailoverClock = {
-  monotonicMs: () => performance.now(),
-  after(delayMs, task) {
-    const timer = setTimeout(task, delayMs < 60_000 ? delayMs / 10 : delayMs)
-    return () => clearTimeout(timer)
-  },
+  monotonicMs: realClock.monotonicMs,
+  after: (delayMs, task) => realClock.after(delayMs < 60_000 ? delayMs / 10 : delayMs, task),
 }
 
 function newClient(urls: string[], more: Partial<HttpClientOptions> = {}): HttpClient {
@@ -113,43 +115,47 @@ const READ: ApiRequest = { method: 'GET', path: '/read' }
 const KEYED = idempotent({ method: 'PUT', path: '/keyed' }, 'k')
 const ONCE: ApiRequest = { method: 'POST', path: '/once' }
 
-t.test('a frozen member is skipped, and never receives a write that must not be repeated', async (t) => {
-  for (const layout of ['two URLs', 'one name', 'load balancer'] as const) {
-    const seen = { frozen: [] as string[], serving: [] as string[] }
-    const label = ({ url, headers }: IncomingMessage) => `${url} ${headers['idempotency-key'] ?? ''}`.trim()
-    const frozen: RequestListener = (request) => seen.frozen.push(label(request))
-    const serving: RequestListener = (request, response) => {
-      seen.serving.push(label(request))
-      response.end('{}')
-    }
-    let client: () => HttpClient
-    if (layout === 'two URLs') {
-      const ports = [await listen(t, frozen), await listen(t, serving)]
-      client = () => newClient(ports.map((port) => `http://127.0.0.1:${port}`))
-    } else if (layout === 'one name') {
-      // Nothing listens at the first address.
-      const port = await listen(t, frozen, '127.0.0.2')
-      await listen(t, serving, '127.0.0.3', port)
-      const resolve = async () => ['127.0.0.4', '127.0.0.2', '127.0.0.3']
-      client = () => newClient([`http://members.test:${port}`], { resolve })
-    } else {
-      const backends = new Map<object, RequestListener>()
-      const port = await listen(t, (request, response) => {
-        if (!backends.has(request.socket)) backends.set(request.socket, backends.size === 0 ? frozen : serving)
-        backends.get(request.socket)!(request, response)
-      })
-      client = () => {
-        backends.clear()
-        return newClient([`http://127.0.0.1:${port}`])
+for (const layout of ['two URLs', 'one name', 'load balancer'] as const) {
+  const skip = layout === 'one name' ? addressesMissing : false
+  t.test(
+    `${layout}: a frozen member is skipped, and never receives a write that must not be repeated`,
+    { skip },
+    async (t) => {
+      const seen = { frozen: [] as string[], serving: [] as string[] }
+      const label = ({ url, headers }: IncomingMessage) => `${url} ${headers['idempotency-key'] ?? ''}`.trim()
+      const frozen: RequestListener = (request) => seen.frozen.push(label(request))
+      const serving: RequestListener = (request, response) => {
+        seen.serving.push(label(request))
+        response.end('{}')
       }
-    }
-    for (const query of [READ, KEYED, ONCE])
-      t.equal((await client().request(query)).status, 200, `${layout} ${query.path}`)
-    t.same([...new Set(seen.frozen)], ['/read', '/keyed k', '/healthz'])
-    t.ok(seen.serving.includes('/keyed k'), 'the repeated write has the same key')
-    t.equal(seen.serving.filter((path) => path === '/once').length, 1)
-  }
-})
+      let client: () => HttpClient
+      if (layout === 'two URLs') {
+        const ports = [await listen(t, frozen), await listen(t, serving)]
+        client = () => newClient(ports.map((port) => `http://127.0.0.1:${port}`))
+      } else if (layout === 'one name') {
+        // Nothing listens at the first address.
+        const port = await listen(t, frozen, '127.0.0.2', (await freePorts(1))[0])
+        await listen(t, serving, '127.0.0.3', port)
+        const resolve = async () => ['127.0.0.4', '127.0.0.2', '127.0.0.3']
+        client = () => newClient([`http://members.test:${port}`], { resolve })
+      } else {
+        const backends = new Map<object, RequestListener>()
+        const port = await listen(t, (request, response) => {
+          if (!backends.has(request.socket)) backends.set(request.socket, backends.size === 0 ? frozen : serving)
+          backends.get(request.socket)!(request, response)
+        })
+        client = () => {
+          backends.clear()
+          return newClient([`http://127.0.0.1:${port}`])
+        }
+      }
+      for (const query of [READ, KEYED, ONCE]) t.equal((await client().request(query)).status, 200, query.path)
+      t.same([...new Set(seen.frozen)], ['/read', '/keyed k', '/healthz'])
+      t.ok(seen.serving.includes('/keyed k'), 'the repeated write has the same key')
+      t.equal(seen.serving.filter((path) => path === '/once').length, 1)
+    },
+  )
+}
 
 t.test('a write that may have been executed is repeated only if that is safe', async (t) => {
   const failures: Readonly<Record<string, RequestListener>> = {

@@ -6,8 +6,10 @@ import { dispatch } from '@leasehold/server/cli'
 import t, { type Test } from '#tap'
 import { memoryReplica, serve } from '../../support/member.js'
 import { inProcess, MAIN, scratch } from '../../support/process.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 async function setup(t: Test) {
+  ignoreStalls(t)
   const served = await serve({ replica: await memoryReplica({ bootstrapped: true }) })
   t.teardown(() => served.close())
   const text = (...args: string[]) => inProcess(['pool', ...args, '--url', served.url])

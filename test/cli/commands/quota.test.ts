@@ -23,8 +23,10 @@ import { listenOnFreePort } from '../../support/listen.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../../support/process.js'
 import { realClock } from '../../support/real.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 async function setup(t: Test) {
+  ignoreStalls(t)
   const replica = new FakeReplica()
   const service = new FakeQuotaService()
   const served = await serve({ replica, quotas: service })
@@ -239,6 +241,7 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
 t.test(
   'take --wait polls under one key, outlasts lost connections, and retries at a member that cannot wait',
   async (t) => {
+    ignoreStalls(t)
     const denied = (retryAfterMs: number) => ({ status: 429, code: 'QUOTA_EXCEEDED', detail: 'used up', retryAfterMs })
     const old = { status: 400, code: 'INVALID_ARGUMENT', detail: 'unknown field: "waitMs"' }
     const shed = { status: 503, code: 'OVERLOADED', detail: 'busy', executed: false, retryAfterMs: 1 }

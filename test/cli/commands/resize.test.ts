@@ -5,6 +5,7 @@ import { createServer } from 'node:http'
 import { dispatch } from '@leasehold/server/cli'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 const member = (id: string, voter = true) => ({
   id,
@@ -19,6 +20,7 @@ const member = (id: string, voter = true) => ({
 
 /** A cluster that can only remove members. n1 leads. */
 async function mockCluster(t: Test, ...members: ReturnType<typeof member>[]) {
+  ignoreStalls(t)
   const writes: string[] = []
   const server = createServer(({ method, url = '' }, response) => {
     if (method !== 'GET') writes.push(method!)

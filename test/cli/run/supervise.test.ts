@@ -1,8 +1,10 @@
 /** When the supervisor renews the lease, sends SIGTERM, and sends SIGKILL. */
 
+import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises'
 import { nextAction, nextCheckMs, Supervisor, TTL_FRACTIONS } from '#server/cli/run/supervise.js'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
+import { until } from '../../support/until.js'
 
 t.test('SIGTERM with a quarter of the TTL left, SIGKILL with a tenth, and each only once', async (t) => {
   t.equal(nextAction('held', 700, 1000), 'wait')
@@ -62,26 +64,22 @@ function setup(ttlMs: number) {
   return { grant, sent, reported, supervisor, lost }
 }
 
-const nextCheck = () => new Promise((resolve) => setTimeout(resolve, 30))
-
 t.test('the supervisor renews while it can, then sends SIGTERM, then SIGKILL', async (t) => {
   const { grant, sent, supervisor } = setup(100)
   supervisor.start()
   grant.left = 60
-  await nextCheck()
-  t.equal(grant.left, 100)
+  await until(() => grant.left === 100)
   grant.renewable = false
   grant.left = 40
-  await nextCheck()
-  t.ok(grant.asked > 1)
+  await until(() => grant.asked > 1)
   t.same(sent, [])
   grant.left = 20
-  await nextCheck()
+  await until(() => sent.length > 0)
   t.same(sent, ['SIGTERM', 'terminating'])
   grant.left = 5
-  await nextCheck()
+  await until(() => sent.length > 2)
   t.same(sent, ['SIGTERM', 'terminating', 'SIGKILL', 'killed'])
-  await nextCheck()
+  await sleep(30)
   t.equal(sent.length, 4)
 })
 
@@ -101,6 +99,6 @@ t.test('after being stopped, the supervisor immediately confirms the lease', asy
   t.same([grant.confirmed, reported], [0, [3_600_000]])
   supervisor.onResume()
   t.equal(grant.confirmed, 1)
-  await nextCheck()
+  await turn()
   t.equal(reported.length, 2, 'the watchdog gets the remaining time')
 })

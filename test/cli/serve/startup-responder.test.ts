@@ -1,12 +1,13 @@
 /** Responses of a member that is not ready to serve yet. */
 import { request } from 'node:http'
 import { connect } from 'node:net'
+import { freePorts } from '#bench/system/ports.js'
 import { StartupResponder } from '#server/member/startup-responder.js'
 import { listenOptions } from '#server/peers/index.js'
 import t, { type Test } from '#tap'
 
-async function open(t: Test): Promise<StartupResponder> {
-  const responder = new StartupResponder({ host: '127.0.0.1', port: 0 })
+async function open(t: Test, port = 0): Promise<StartupResponder> {
+  const responder = new StartupResponder({ host: '127.0.0.1', port })
   await responder.open()
   t.teardown(() => responder.close())
   return responder
@@ -76,9 +77,17 @@ t.test('large bodies and WebSocket upgrades get 503, and garbage gets 400', asyn
   t.match(received, /^HTTP\/1\.1 400 /)
 })
 
-t.test('close releases the port at once, and open binds the same port again', async (t) => {
+t.test('a port that the system chose is kept for the next open', async (t) => {
   const responder = await open(t)
   const { port } = responder.address
+  await responder.close()
+  t.not(port, 0)
+  t.equal(responder.address.port, port)
+})
+
+t.test('close releases the port at once, and open binds the same port again', async (t) => {
+  const port = (await freePorts(1))[0]!
+  const responder = await open(t, port)
   const idle = connect(port, '127.0.0.1')
   await new Promise((resolve) => idle.once('connect', resolve))
   const gone = new Promise((resolve) => idle.once('close', resolve))

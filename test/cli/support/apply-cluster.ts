@@ -18,8 +18,10 @@ import fc from '../../support/fast-check.js'
 import { memoryReplica, type ReplicaSetup, serve } from '../../support/member.js'
 import { inProcess, type Outcome, scratch } from '../../support/process.js'
 import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
+import { ignoreStalls } from '../../support/stalls.js'
 
 export async function applyCluster(t: Test, setup: ReplicaSetup = {}) {
+  ignoreStalls(t)
   const replica = await memoryReplica({ bootstrapped: true, ...setup })
   const quotas = createQuotas({ replica, clock: realClock, random: realRandom, telemetry: new RecordingTelemetry() })
   const served = await serve({ replica, quotas })

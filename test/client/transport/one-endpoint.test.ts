@@ -1,11 +1,15 @@
 /** One endpoint in front of several members (a load balancer or DNS name), and a proxy that closes connections. */
 import { once } from 'node:events'
-import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
+import { createServer, type LookupFunction } from 'node:net'
 import { webSocketDialer } from '@leasehold/client/internals'
 import { OP } from '@leasehold/protocol'
+import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
+import { loopbackMissing } from '../../support/loopback.js'
 import { error, requestTokenOf } from '../support/fake.js'
 import { FakeCluster } from '../support/fake-cluster.js'
+
+const skip = await loopbackMissing('127.0.0.4')
 
 const endpoints = [FakeCluster.BALANCER]
 
@@ -143,16 +147,15 @@ t.test('waits and watches outlive a proxy that keeps closing their connection', 
   }
 })
 
-t.test('connections to one name rotate through its addresses and skip a dead one', async (t) => {
+t.test('connections to one name rotate through its addresses and skip a dead one', { skip }, async (t) => {
   const reached: string[] = []
-  let port = 0
+  const [port] = await freePorts(1)
   for (const address of ['127.0.0.2', '127.0.0.4']) {
     const server = createServer((socket) => {
       reached.push(address)
       socket.once('data', () => socket.destroy())
     })
     await once(server.listen(port, address), 'listening')
-    port = (server.address() as AddressInfo).port
     t.teardown(() => server.close())
   }
   const all = ['127.0.0.2', '127.0.0.3', '127.0.0.4'].map((address) => ({ address, family: 4 }))

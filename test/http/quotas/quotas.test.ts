@@ -3,6 +3,7 @@ import { decode, encode } from '@msgpack/msgpack'
 import t, { containing } from '#tap'
 import { serve } from '../../support/member.js'
 import { exchange, request } from '../../support/raw-http.js'
+import { realClock } from '../../support/real.js'
 import { until } from '../../support/until.js'
 import { FakeReplica, grantEverything } from '../support/fake-replica.js'
 import { BODY, FULL_SPEC, QUOTA_URL, quotaFixture, view } from '../support/quota-fixture.js'
@@ -115,7 +116,7 @@ t.test('a take returns the bucket state and RateLimit headers', async (t) => {
   t.equal(taken.headers.get('ratelimit'), '"api/search";r=199;t=1')
   t.equal(taken.headers.get('ratelimit-policy'), '"api/search";q=200;w=2')
   t.equal(taken.headers.get('retry-after'), null)
-  const nowMs = performance.now()
+  const nowMs = realClock.monotonicMs()
   t.match(quotaService.takes[0]?.request, { mode: 0, items: [{ quota: 'api/search', cost: 1, key: null }] })
   t.ok(
     (quotaService.takes[0]?.deadlineMs ?? 0) > nowMs && (quotaService.takes[0]?.deadlineMs ?? 0) <= nowMs + 5_000,

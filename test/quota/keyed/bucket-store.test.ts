@@ -1,5 +1,3 @@
-/** The bucket store: equivalence to plain token buckets, replication, persistence and eviction. */
-import { randomBytes } from 'node:crypto'
 import { SeededRandom } from '@leasehold/client/testing'
 import { checkQuotaSpec, type QuotaView } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
@@ -11,6 +9,7 @@ import { scaled } from '../../support/effort.js'
 import fc from '../../support/fast-check.js'
 import { MemoryFiles } from './fixture.js'
 
+const secrets = new SeededRandom(1)
 const SECRET = Uint8Array.from({ length: 16 }, (_, at) => at)
 const viewOf = (bandwidths: readonly object[], version = 1, name = 'q'): QuotaView => {
   return { name, version, spec: checkQuotaSpec({ bandwidths, perKey: true }), available: 0, outstanding: 0 }
@@ -64,7 +63,7 @@ t.test('any sequence of operations matches one plain token bucket per key, also 
         buckets.reset(view, `k${key}`, nowMs)
         levels.delete(key)
       } else if (what === 'replicate') {
-        const next = new BucketStore(1_000, randomBytes(16))
+        const next = new BucketStore(1_000, secrets.bytes(16))
         next.adoptSecret(buckets.secret)
         buckets.markAll(MARK.replicate)
         for (const rows of buckets.drainRows(MARK.replicate, 10_000, 0, nowMs)) next.applyRows(rows, view, 0, nowMs)
@@ -186,7 +185,7 @@ t.test('persisted buckets survive a restart and file rotation, and corrupt files
   const files = new MemoryFiles()
   const replica = (clusterMs: number, view: QuotaView) => ({ state: { timeMs: clusterMs, quota: () => view } }) as never
   const start = async (clusterMs: number, view = DAY) => {
-    const buckets = new BucketStore(1_000, randomBytes(16))
+    const buckets = new BucketStore(1_000, secrets.bytes(16))
     const persistence = new BucketPersistence(files, replica(clusterMs, view), buckets, silent)
     return { buckets, keeper: persistence, found: await persistence.load(0) }
   }
@@ -214,7 +213,7 @@ t.test('persisted buckets survive a restart and file rotation, and corrupt files
 })
 
 t.test('key hashes are distinct, depend on the secret, and match the reference values', async (t) => {
-  const [one, other] = [new SipHash(SECRET), new SipHash(randomBytes(16))]
+  const [one, other] = [new SipHash(SECRET), new SipHash(secrets.bytes(16))]
   const seen = new Set<string>()
   let same = 0
   for (let n = 0; n < 50_000; n++) {
