@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ChainedEvent } from '@leasehold/protocol'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
+import { HANG_MS } from '../support/until.js'
 import { ChaosEtcd } from './etcd.js'
 import { fetchHistory } from './fetch-histories.js'
 import { extendArchive } from './history-archive.js'
@@ -25,12 +26,13 @@ export interface ChaosClusterOptions {
   readonly smallDisks: boolean
   /** How far the members' wall clocks are ahead of the machine's. */
   readonly shiftMs: number
+  /** Lets recovery take any time short of a hang. */
+  readonly safetyOnly?: boolean
 }
 
 const CLIENT_PORT = 7420
 const PEER_PORT = 7421
-const LEADER_MS_MAX = 15_000
-/** How soon after a fault has ended every member must accept writes. */
+/** How soon after a fault has ended there must be a leader, and every member must accept writes. */
 const RECOVERY_MS_MAX = 15_000
 
 export class ChaosCluster {
@@ -43,13 +45,16 @@ export class ChaosCluster {
   readonly archive: ChainedEvent[] = []
   /** The number of oldest events that were lost with the disks of all members. */
   lostEvents = 0
+  readonly recoveryMsMax: number
 
   private constructor(
     members: readonly ChaosMember[],
     network: Network | null,
     disks: readonly SmallDisk[],
     etcd: ChaosEtcd | null,
+    recoveryMsMax: number,
   ) {
+    this.recoveryMsMax = recoveryMsMax
     this.etcd = etcd
     this.members = members
     this.network = network
@@ -80,7 +85,7 @@ export class ChaosCluster {
       const url = `http://${clientAt(number)}`
       return new ChaosMember({ number, dataPath, logPath, url, flags, commandPrefix, clock })
     })
-    const cluster = new ChaosCluster(members, network, disks, etcd)
+    const cluster = new ChaosCluster(members, network, disks, etcd, options.safetyOnly ? HANG_MS : RECOVERY_MS_MAX)
     try {
       for (const { name } of members) {
         const path = join(folder, name)
@@ -98,7 +103,7 @@ export class ChaosCluster {
 
   /** Waits until a majority of members report the same leader, and returns it. */
   async leader(): Promise<ChaosMember> {
-    const endMs = performance.now() + LEADER_MS_MAX
+    const endMs = performance.now() + this.recoveryMsMax
     while (performance.now() < endMs) {
       // A majority must agree, because a deposed leader still reports itself for a while.
       const reported = await Promise.all(this.members.map((member) => (member.alive ? member.leader() : null)))
@@ -116,8 +121,10 @@ export class ChaosCluster {
     const startMs = performance.now()
     const probe = async (member: ChaosMember): Promise<void> => {
       while (!(await member.acceptsWrite())) {
-        if (performance.now() - startMs > RECOVERY_MS_MAX)
-          throw new Error(`${member.name} accepted no write for ${RECOVERY_MS_MAX} ms: ${await member.diagnostics()}`)
+        if (performance.now() - startMs > this.recoveryMsMax)
+          throw new Error(
+            `${member.name} accepted no write for ${this.recoveryMsMax} ms: ${await member.diagnostics()}`,
+          )
         await sleep(30)
       }
     }

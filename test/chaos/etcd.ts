@@ -5,18 +5,17 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { renameSync, rmSync } from 'node:fs'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Keys } from '@leasehold/server/etcd'
 import { EtcdCluster, type EtcdNode } from '#bench/system/etcd-cluster.js'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
 import { GrpcEtcd } from '#server/etcd-client/index.js'
+import { waitFor } from '../support/until.js'
 import { atExit, killAtExit } from './exit-hooks.js'
 
 export const ETCD_NODES = 3
 const PREFIX = '/chaos/'
-const LEADER_MS_MAX = 20_000
 const HTTP_TIMEOUT_MS = 1_000
 const RELAY = fileURLToPath(new URL('./relay.child.js', import.meta.url))
 
@@ -107,15 +106,12 @@ export class ChaosEtcd {
   }
 
   /** Waits until exactly one node reports that it is the leader, and returns it. */
-  async leader(): Promise<EtcdNode> {
-    const endMs = performance.now() + LEADER_MS_MAX
-    while (performance.now() < endMs) {
+  leader(): Promise<EtcdNode> {
+    return waitFor('etcd has a leader', async () => {
       const leading = await Promise.all(this.nodes.map(isLeader))
       const leaders = this.nodes.filter((_, at) => leading[at])
-      if (leaders.length === 1) return leaders[0]!
-      await sleep(50)
-    }
-    throw new Error('etcd elected no leader in time')
+      return leaders.length === 1 && leaders[0]
+    })
   }
 
   /** Whether the start of the log is gone, so that an empty member has to load a snapshot. */

@@ -1,12 +1,12 @@
 /** Fetches the event history from each member. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type ChainedEvent, chainedFromFields, encodeCursor, OK, OP, OPERATIONS } from '@leasehold/protocol'
+import { rawRead } from '../support/raw-read.js'
 import { RawSession } from '../support/raw-session.js'
+import { HANG_MS } from '../support/until.js'
 import type { ChaosMember } from './member.js'
 
 const PAGE_SIZE = 1_000
-/** Longer than the TTL of any lease that can expire after the load has stopped. */
-const SETTLE_MS_MAX = 40_000
 
 /** The events that follow number `after`, or all that the member has if it is null. */
 export async function fetchHistory(url: string, after: number | null = null): Promise<ChainedEvent[]> {
@@ -15,7 +15,7 @@ export async function fetchHistory(url: string, after: number | null = null): Pr
     const events: ChainedEvent[] = []
     let cursor = after === null ? null : encodeCursor(session.welcome.clusterId, after)
     do {
-      const { code, fields } = await session.send(OP.history, [null, null, cursor, PAGE_SIZE]).last
+      const { code, fields } = await rawRead(session, OP.history, [null, null, cursor, PAGE_SIZE])
       if (code !== OK) throw new Error(`history: ${code} ${fields}`)
       const { events: page, next } = OPERATIONS.history.reply.decode(fields)
       for (const eventFields of page) events.push(chainedFromFields(eventFields))
@@ -37,7 +37,7 @@ export async function fetchHistories(
   const histories = new Map<string, ChainedEvent[]>()
   for (const { name, url } of members) histories.set(name, await fetchHistory(url))
   const lastSeq = (name: string): number | null => histories.get(name)!.at(-1)?.seq ?? null
-  const endMs = performance.now() + SETTLE_MS_MAX
+  const endMs = performance.now() + HANG_MS
   while (new Set(members.map(({ name }) => lastSeq(name))).size > 1 && performance.now() < endMs) {
     await sleep(250)
     for (const { name, url } of members)

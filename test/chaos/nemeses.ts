@@ -178,7 +178,7 @@ const diskFaults: readonly Nemesis[] = [
       member.mayExit = true
       const injection = await injectSyncFault(member.pid, 'error=EIO')
       // A member must exit after a failed write.
-      const exited = await member.waitForExit(10_000)
+      const exited = await member.waitForExit(cluster.recoveryMsMax)
       await injection.stop()
       if (!exited) throw new Error(`${member.name} kept running after EIO`)
       await ensureRunning(member)

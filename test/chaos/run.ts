@@ -7,6 +7,8 @@
  *
  * If network namespaces are available, the run restarts inside one so that it can partition the members.
  *
+ * `--gate` runs a short sequence of faults instead, and checks only what does not depend on the machine's speed.
+ *
  * A scenario's folder, with the members' logs and the times of the faults, is kept if it fails or `--keep` is given.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -19,6 +21,7 @@ import { NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
 import type { ChaosEngine } from './cluster.js'
 import { ETCD_NODES } from './etcd.js'
 import { ETCD_NEMESES } from './etcd-nemeses.js'
+import { GATE_FAULTS, inTurn } from './gate-nemesis.js'
 import { NEMESES, type Nemesis, type Requirement } from './nemeses.js'
 import { runScenario, type ScenarioResult } from './scenario.js'
 import { smallDiskMissing } from './small-disk.js'
@@ -30,10 +33,11 @@ const FAULT_SECONDS_DEFAULT = 8
 const PAUSE_MS_MAX = 30_000
 const MEMBERS = 3
 const USAGE =
-  'usage: npm run chaos -- --minutes M [--engine etcd | --members 1] [--seed S] [--only TEXT] [--trouble SECONDS] [--keep]'
+  'usage: npm run chaos -- --minutes M [--engine etcd | --members 1] [--seed S] [--only TEXT] [--trouble SECONDS] [--gate] [--keep]'
 
 interface RunOptions {
   readonly engine: ChaosEngine
+  readonly gate: boolean
   readonly keep: boolean
   readonly minutes: number
   readonly members: number
@@ -54,10 +58,11 @@ function parseOptions(args: string[]): RunOptions | null {
         seed: text,
         only: text,
         trouble: text,
+        gate: { type: 'boolean' },
         keep: { type: 'boolean' },
       },
     })
-    const { engine = 'raft', only = '', keep = false } = values
+    const { engine = 'raft', only = '', gate = false, keep = false } = values
     if (engine !== 'raft' && engine !== 'etcd') return null
     const minutes = Number(values.minutes ?? 1)
     const members = Number(values.members ?? MEMBERS)
@@ -66,7 +71,7 @@ function parseOptions(args: string[]): RunOptions | null {
     const durationsValid = minutes > 0 && minutes <= 1_440 && faultMs > 0 && faultMs <= 600_000
     const membersValid = members === MEMBERS || (members === 1 && engine === 'raft')
     const valid = durationsValid && membersValid && Number.isSafeInteger(seed)
-    return valid ? { engine, keep, minutes, members, seed, only, faultMs } : null
+    return valid ? { engine, gate, keep, minutes, members, seed, only, faultMs } : null
   } catch {
     return null
   }
@@ -80,11 +85,14 @@ function supportedNemeses(runOptions: RunOptions, network: string | null): Nemes
     'small disks': smallDiskMissing(),
     strace: straceMissing(),
   }
-  return (runOptions.engine === 'etcd' ? ETCD_NEMESES : NEMESES).filter(({ name, requires }) => {
+  const { engine, gate } = runOptions
+  const all = gate ? GATE_FAULTS[engine] : { raft: NEMESES, etcd: ETCD_NEMESES }[engine]
+  const supported = all.filter(({ name, requires }) => {
     const skipReason = requires.map((requirement) => missing[requirement]).find((reason) => reason !== null)
     if (skipReason !== undefined) console.log(`SKIPPED ${name}: ${skipReason}`)
     return skipReason === undefined && name.includes(runOptions.only)
   })
+  return gate && supported.length > 0 ? [inTurn(supported)] : supported
 }
 
 async function runChaos(runOptions: RunOptions, network: Network | null, reason: string | null): Promise<number> {
@@ -118,10 +126,11 @@ async function runAndReport(
 ): Promise<ScenarioResult> {
   const startMs = performance.now()
   const seed = runOptions.seed + scenario
-  const { engine, members, faultMs } = runOptions
+  const { engine, members, gate } = runOptions
+  const faultMs = gate ? 0 : runOptions.faultMs
   const injectionsMin = nemesis.alternates === true && members > 1 ? 2 : (nemesis.injectionsMin ?? 1)
   const options = { engine, nemesis, members, seed, folder, network, faultMs, injectionsMin, pauseMsMax: PAUSE_MS_MAX }
-  const result: ScenarioResult = await runScenario(options).catch((error: Error) => ({
+  const result: ScenarioResult = await runScenario({ ...options, safetyOnly: gate }).catch((error: Error) => ({
     violations: [String(error.stack)],
     injections: [],
     requests: 0,
@@ -137,7 +146,7 @@ async function runAndReport(
   const summary = `${injections.length} times, ${acknowledged} acknowledged, ${operations} checked, ${tokens.admitted} tokens`
   console.log(`${status}  ${nemesis.name.padEnd(44)} ${seconds.padStart(5)} s  ${summary}`)
   for (const line of violations.slice(0, 40)) console.log(`        ${line}`)
-  const flags = `--engine ${engine} --only ${JSON.stringify(nemesis.name)} --seed ${seed}`
+  const flags = `--engine ${engine} ${gate ? '--gate' : `--only ${JSON.stringify(nemesis.name)}`} --seed ${seed}`
   if (violations.length > 0) console.log(`        kept in ${folder}; to reproduce: npm run chaos -- ${flags}`)
   else if (!runOptions.keep) await rm(folder, { recursive: true, force: true })
   return result

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
 import { seededDraw } from '../support/random.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 import { type AllowanceCounts, checkAllowances } from './allowance-checker.js'
 import { checkChaos } from './checker.js'
 import { ChaosCluster, type ChaosEngine } from './cluster.js'
@@ -32,6 +33,8 @@ export interface ScenarioOptions {
   readonly pauseMsMax: number
   /** The minimum number of injections, even if they take longer than `faultMs`. Defaults to 1. */
   readonly injectionsMin?: number
+  /** Sets no bounds on time. Instead, each fault is followed by a wait until the clients have made enough progress. */
+  readonly safetyOnly: boolean
 }
 
 export interface ScenarioResult {
@@ -57,6 +60,8 @@ const PROGRESS_MS_MAX = 20_000
 const WRITES_PER_FAULT_MIN = 50
 /** Most scenarios last only seconds, so the members' clocks are set to end a month this soon after the load begins. */
 const MONTH_ENDS_MS_MAX = 3_000
+/** With `safetyOnly`, dates may be minutes off. Far from the end of a day, daily and monthly usage is still exact. */
+const MID_MONTH_MS = 14.5 * 86_400_000
 /** The error of a member's date. It estimates the others' clocks from messages, which faults and load delay. */
 const DATE_SKEW_MS = 3_000
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
@@ -65,18 +70,21 @@ const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 let startupMs = 5_000
 
 export async function runScenario(options: ScenarioOptions): Promise<ScenarioResult> {
-  const { engine, folder, network, members, nemesis, seed } = options
+  const { engine, folder, network, members, nemesis, seed, safetyOnly } = options
   await mkdir(folder, { recursive: true })
   const smallDisks = nemesis.requires.includes('small disks')
   const startMs = performance.now()
-  const shiftMs = shiftToEndOfMonth(startupMs + MONTH_ENDS_MS_MAX * seededDraw(seed + 2)())
-  const cluster = await ChaosCluster.open({ engine, members, folder, network, smallDisks, shiftMs })
-  const load = new LoadProcess({
-    urls: cluster.members.map(({ url }) => url),
-    seed,
-    shiftMs,
-    file: join(folder, 'history.json'),
-  })
+  const shiftMs = shiftToEndOfMonth(safetyOnly ? MID_MONTH_MS : startupMs + MONTH_ENDS_MS_MAX * seededDraw(seed + 2)())
+  const cluster = await ChaosCluster.open({ engine, members, folder, network, smallDisks, shiftMs, safetyOnly })
+  const load = new LoadProcess(
+    {
+      urls: cluster.members.map(({ url }) => url),
+      seed,
+      shiftMs,
+      file: join(folder, 'history.json'),
+    },
+    safetyOnly ? HANG_MS : PROGRESS_MS_MAX,
+  )
   try {
     await load.waitForProgress()
     startupMs = performance.now() - startMs
@@ -88,7 +96,7 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
         ? completeHistories(cluster.archive, held, cluster.lostEvents)
         : { histories: held, violations: [] }
     const checked = checkChaos(history, archived.histories, () => performance.now())
-    const acknowledged = load.acknowledged.reduce((sum, line) => sum + line, 0)
+    const acknowledged = load.total
     if (acknowledged < WRITES_PER_FAULT_MIN * injections.length)
       violations.push(`load: only ${acknowledged} writes were acknowledged during ${injections.length} faults`)
     const views = checked.violations.some((line) => line.startsWith('history:'))
@@ -98,7 +106,7 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
       : []
     const { takes, workerErrors } = history
     const quotaViolations = checkTakes(takes)
-    const allowances = checkAllowances(history.allowances, DATE_SKEW_MS)
+    const allowances = checkAllowances(history.allowances, safetyOnly ? HANG_MS : DATE_SKEW_MS)
     const all = [
       ...violations,
       ...cluster.unexpectedExits,
@@ -132,7 +140,7 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
 async function injectFaults(
   cluster: ChaosCluster,
   load: LoadProcess,
-  { engine, folder, nemesis, seed, faultMs, pauseMsMax, injectionsMin = 1 }: ScenarioOptions,
+  { engine, folder, nemesis, seed, faultMs, pauseMsMax, injectionsMin = 1, safetyOnly }: ScenarioOptions,
 ): Promise<{ injections: InjectedFault[]; violations: string[] }> {
   const random = seededDraw(seed)
   const violations: string[] = []
@@ -152,6 +160,7 @@ async function injectFaults(
       const ended = new Date().toISOString()
       const recovery = engine === 'etcd' ? await withDeadline(awaitRecovery(cluster, fault)) : {}
       await appendFile(join(folder, 'faults.log'), `${JSON.stringify({ started, ended, ...fault, ...recovery })}\n`)
+      if (safetyOnly) await load.waitForWrites(WRITES_PER_FAULT_MIN)
       await sleep(random() * PAUSE_BETWEEN_FAULTS_MS_MAX[engine])
     }
     await cluster.heal()
@@ -187,10 +196,12 @@ class LoadProcess {
   acknowledged: readonly number[] = []
   readonly #child: ChildProcess
   readonly #file: string
+  readonly #progressMsMax: number
   #stderr = ''
   #quotasInUse = false
 
-  constructor(config: LoadConfig) {
+  constructor(config: LoadConfig, progressMsMax: number) {
+    this.#progressMsMax = progressMsMax
     this.#file = config.file
     this.#child = spawn(process.execPath, [LOAD, JSON.stringify(config)], { stdio: ['ignore', 'pipe', 'pipe'] })
     killAtExit(this.#child)
@@ -208,9 +219,19 @@ class LoadProcess {
     return this.#child.exitCode === null && this.#child.signalCode === null
   }
 
+  /** The acknowledged writes of all clients. */
+  get total(): number {
+    return this.acknowledged.reduce((sum, count) => sum + count, 0)
+  }
+
+  async waitForWrites(count: number): Promise<void> {
+    const enough = this.total + count
+    await waitFor(`${count} more writes are acknowledged`, () => this.total >= enough)
+  }
+
   /** Resolves once every client has had new writes acknowledged, and every quota is in use. Rejects after a while. */
   async waitForProgress(): Promise<void> {
-    const endMs = performance.now() + PROGRESS_MS_MAX
+    const endMs = performance.now() + this.#progressMsMax
     const before = this.acknowledged
     const behind = (): number[] => this.acknowledged.flatMap((count, i) => (count > (before[i] ?? 0) + 1 ? [] : [i]))
     while (!this.#quotasInUse || behind().length > 0) {

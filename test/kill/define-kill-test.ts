@@ -1,7 +1,6 @@
 /** Defines the test that a server loses no acknowledged write across repeated SIGKILLs. */
 
 import t from '#tap'
-import { scaled } from '../support/effort.js'
 import { scratch } from '../support/process.js'
 import { checkKillHistory } from './checker.js'
 import { runKillRounds } from './rounds.js'
@@ -10,10 +9,9 @@ export const ACKNOWLEDGED_MIN = 200
 
 export function defineKillTest(rounds: number, seed: number): void {
   const title = 'kill -9 under load: no acknowledged write is lost, fencing tokens increase, no lease ends early'
-  t.test(title, { timeout: 600_000 }, async (t) => {
+  t.test(title, async (t) => {
     const dataPath = scratch(t)
-    const nodeFlags = scaled([], ['--no-opt'])
-    const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, nodeFlags })
+    const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
     t.equal(result.rounds.length, rounds)
     for (const { acknowledged, unanswered } of result.rounds) {
       t.ok(acknowledged >= ACKNOWLEDGED_MIN, `${acknowledged} acknowledgements`)

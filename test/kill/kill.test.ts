@@ -1,4 +1,4 @@
-/** One kill of a real server. kill.soak.ts and `npm run kill` run more rounds. */
+/** Two kills of a real server. kill.soak.ts and `npm run kill` run more rounds. */
 import { defineKillTest } from './define-kill-test.js'
 
-defineKillTest(1, 1)
+defineKillTest(2, 1)

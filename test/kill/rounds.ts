@@ -3,9 +3,11 @@
  * sends it SIGKILL at a random time.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type ChainedEvent, chainedFromFields, ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
+import { ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
+import { fetchHistory } from '../chaos/fetch-histories.js'
 import { type Server, startServer } from '../support/process.js'
 import { seededDraw } from '../support/random.js'
+import { rawRead } from '../support/raw-read.js'
 import { RawSession } from '../support/raw-session.js'
 import type { KillHistory } from './history.js'
 import { Recorder } from './recorder.js'
@@ -128,26 +130,11 @@ async function readRecentLeases(url: string, recorder: Recorder): Promise<void> 
   const sentMs = recorder.now()
   await Promise.all(
     names.map(async (name) => {
-      const { code, fields } = await session.send(OP.get, [name]).last
+      const { code, fields } = await rawRead(session, OP.get, [name])
       if (code !== OK && code !== ERRORS.LEASE_NOT_FOUND.wire) throw new Error(`get ${name}: ${code} ${fields}`)
       const view = code === OK ? OPERATIONS.get.reply.decode(fields).lease : null
       recorder.reads.push({ name, token: view?.token ?? null, sentMs, answeredMs: recorder.now() })
     }),
   )
   session.terminate()
-}
-
-async function fetchHistory(url: string): Promise<ChainedEvent[]> {
-  const session = await RawSession.connect(url, 'reader', 'e'.repeat(32))
-  const events: ChainedEvent[] = []
-  let cursor: string | null = null
-  do {
-    const { code, fields } = await session.send(OP.history, [null, null, cursor, 1_000]).last
-    if (code !== OK) throw new Error(`history: ${code} ${fields}`)
-    const { events: page, next } = OPERATIONS.history.reply.decode(fields)
-    for (const eventFields of page) events.push(chainedFromFields(eventFields))
-    cursor = next
-  } while (cursor !== null)
-  session.terminate()
-  return events
 }

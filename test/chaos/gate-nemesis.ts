@@ -1,0 +1,34 @@
+/** The faults of `npm run chaos -- --gate`: one or two of each family, each injected once into the same cluster. */
+import type { ChaosEngine } from './cluster.js'
+import { ETCD_NEMESES } from './etcd-nemeses.js'
+import { MIXED, NEMESES, type Nemesis } from './nemeses.js'
+
+const PAUSE_MS_MAX = 4_000
+const COMMON = ['kill -9 the leader', 'pause the leader', 'isolate the leader', 'kill -9 all members']
+
+function named(nemeses: readonly Nemesis[], names: readonly string[]): Nemesis[] {
+  return names.map((name) => {
+    const found = nemeses.find((nemesis) => nemesis.name === name)
+    if (found === undefined) throw new Error(`there is no fault named "${name}"`)
+    return found
+  })
+}
+
+export const GATE_FAULTS: Readonly<Record<ChaosEngine, readonly Nemesis[]>> = {
+  raft: named(NEMESES, [
+    ...COMMON,
+    'kill -9 a follower',
+    'one-way partition of leader and follower',
+    'fail disk syncs',
+  ]),
+  etcd: named(ETCD_NEMESES, [...COMMON, 'cut the leader off from etcd', 'kill -9 a majority of etcd']),
+}
+
+/** A nemesis that injects each of `faults` in turn. */
+export const inTurn = (faults: readonly Nemesis[]): Nemesis => ({
+  name: MIXED,
+  requires: [],
+  injectionsMin: faults.length,
+  inject: (cluster, random, _pauseMsMax, turn) =>
+    faults[turn % faults.length]!.inject(cluster, random, PAUSE_MS_MAX, turn),
+})
