@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
 # message. Usage: install-test-tools.sh [--tests-only]; the option omits the services that only benchmarks compare with.
-# Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba.
+# Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools.txt pins their versions.
+# The distribution's release determines the others: its archive keeps only the current revision of a package.
 # Add ~/.cache/leasehold-tools/bin to PATH.
 set -euo pipefail
 
@@ -31,16 +32,13 @@ if [ ${#packages[@]} -gt 0 ]; then
 fi
 
 tools=$HOME/.cache/leasehold-tools
-PATH=$tools/bin:$PATH
-if hash helm kubectl kube-apiserver kube-controller-manager traefik caddy python3 ruff mypy actionlint 2>/dev/null &&
-  python3 -c 'import django, fastapi, gevent, gunicorn, uvicorn, websockets' 2>/dev/null; then
+pinned=$(dirname "$0")/test-tools.txt
+if cmp -s "$pinned" "$tools/installed.txt"; then
   exit 0
 elif command -v micromamba >/dev/null; then
   action=$([ -d "$tools/conda-meta" ] && echo install || echo create)
-  # Python 3.10 is the oldest version that the client supports.
-  micromamba "$action" --quiet --yes --prefix "$tools" --override-channels --channel conda-forge \
-    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm traefik caddy python=3.10 pip 'setuptools>=77' ruff mypy \
-    actionlint gunicorn gevent django fastapi uvicorn websockets
+  micromamba "$action" --quiet --yes --prefix "$tools" --override-channels --channel conda-forge --file "$pinned"
+  cp "$pinned" "$tools/installed.txt"
 else
   echo 'micromamba is not installed: tests that need Helm, Traefik, Caddy or the Python tools will be skipped' >&2
 fi
