@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -11,12 +14,13 @@ permissions:
 jobs:
   test:
     name: Node ${{ matrix.node }}
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20.20.2, 22.23.3, 24.21.0]
     container:
       image: node:${{ matrix.node }}-bookworm
       # The tests create network namespaces and mounts, and need an init process to reap the servers that they kill.
@@ -24,6 +28,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
       - if: failure()
@@ -31,4 +37,37 @@ jobs:
         with:
           name: logs-node-${{ matrix.node }}
           path: .tap/logs
+          include-hidden-files: true
+
+  soak:
+    name: Soak (${{ matrix.args }})
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        args:
+          - simulation properties --minutes 120
+          - chaos durability --minutes 120
+          - mutants --minutes 120
+          - etcd pods kubernetes install bench timing
+    container:
+      image: node:24.21.0-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-version: 2.9.0-0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: scripts/install-test-tools.sh
+      - run: PATH="$HOME/.cache/leasehold-tools/bin:$PATH" npm run soak -- --require-programs ${{ matrix.args }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-soak-${{ strategy.job-index }}
+          path: |
+            .tap/logs
+            /tmp/leasehold-chaos-*
           include-hidden-files: true

@@ -1,7 +1,5 @@
 import t from '#tap'
 import { checkHistories } from './model/trial.js'
 
-t.test('the machine matches the naive model across reloads and replays', { timeout: 900_000 }, async (t) =>
-  checkHistories(t, 10_000),
-)
-t.test('it also does with mixed slots', { timeout: 900_000 }, async (t) => checkHistories(t, 2_000, true))
+t.test('the machine matches the naive model across reloads and replays', async (t) => checkHistories(t, 10_000))
+t.test('it also does with mixed slots', async (t) => checkHistories(t, 2_000, true))

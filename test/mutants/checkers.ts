@@ -1,7 +1,10 @@
 /** Mutants of the linearizability checker, and product mutants that the simulator must catch. */
 import type { Mutant } from './mutant.js'
 
-const RAFT_SIMULATION = { tests: ['test/simulation/raft.soak.ts'], timeoutMs: 3_600_000 }
+const RAFT_SIMULATION = {
+  tests: ['test/simulation/raft.long.ts', 'test/simulation/raft.soak.ts'],
+  timeoutMs: 3_600_000,
+}
 
 export const checkerMutants: readonly Mutant[] = [
   {

@@ -7,7 +7,7 @@ export const clientMutants: readonly Mutant[] = [
     violates: 'validity counts from before the answered attempt was sent',
     find: 'const mark = clockRate.answered(sent, clusterMs)',
     replace: 'const mark = clockRate.answered(sent === null ? sent : timeline.mark(), clusterMs)',
-    tests: ['test/simulation/clock/clock-faults.soak.ts'],
+    tests: ['test/simulation/clock/fixed-seeds.long.ts', 'test/simulation/clock/clock-faults.soak.ts'],
   },
   {
     name: 'client: a late response counts from the last attempt',

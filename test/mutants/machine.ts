@@ -50,7 +50,7 @@ export const machineMutants: readonly Mutant[] = [
     violates: 'each waiter is settled once',
     find: 'state.waiters.remove(chosen)\nreturn chosen',
     replace: 'return chosen',
-    tests: ['test/machine/property.soak.ts'],
+    tests: ['test/machine/property.test.ts', 'test/machine/property.soak.ts'],
   },
   {
     name: 'machine: admission ignores the slots of the current holders',

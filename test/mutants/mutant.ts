@@ -20,16 +20,13 @@ export interface Mutant {
 }
 
 /**
- * Picks `count` mutants that quick tests catch, spread evenly over the list so that several modules are sampled. The
- * seed rotates the choice: consecutive seeds cover them all.
+ * Picks `count` mutants, spread evenly over the list so that several modules are sampled. The seed rotates the choice:
+ * consecutive seeds cover them all.
  */
 export function sample(mutants: readonly Mutant[], count: number, seed: number): Mutant[] {
-  const quick = mutants.filter(({ tests }) => tests.every((test) => test.endsWith('.test.ts')))
-  const length = Math.min(count, quick.length)
-  return Array.from({ length }, (_, at) => quick[(seed + Math.floor((at * quick.length) / length)) % quick.length]!)
-}
-
-/** Returns the path of a test's compiled file. */
-export function compiled(test: string): string {
-  return test.replace(/^test\//, 'test/dist/').replace(/\.ts$/, '.js')
+  const length = Math.min(count, mutants.length)
+  return Array.from(
+    { length },
+    (_, at) => mutants[(seed + Math.floor((at * mutants.length) / length)) % mutants.length]!,
+  )
 }

@@ -2,8 +2,9 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import t from '#tap'
+import { compiled } from '../runner/files.js'
 import { mutants } from './index.js'
-import { compiled, type Mutant, sample } from './mutant.js'
+import { type Mutant, sample } from './mutant.js'
 import { Places, placesIn } from './place.js'
 import { checkBaseline, runMutant, type Workspace } from './runner.js'
 
@@ -129,13 +130,12 @@ t.test('the unmodified source must build and pass first', async (t) => {
   )
 })
 
-t.test('a sample has no duplicates and no long tests, and consecutive seeds cover every quick mutant', async (t) => {
-  const quick = Array.from({ length: 10 }, (_, at) => ({ ...mutant, name: `x: ${at}` }))
-  const all = [{ ...mutant, tests: ['test/x/a.long.ts'] }, ...quick]
+t.test('a sample has no duplicates, and consecutive seeds cover every mutant', async (t) => {
+  const all = Array.from({ length: 10 }, (_, at) => ({ ...mutant, name: `x: ${at}` }))
   for (const count of [1, 3, 10, 50]) {
-    const samples = quick.map((_, seed) => sample(all, count, seed))
+    const samples = all.map((_, seed) => sample(all, count, seed))
     for (const one of samples) t.equal(new Set(one).size, Math.min(count, 10))
-    t.same(new Set(samples.flat()), new Set(quick))
+    t.same(new Set(samples.flat()), new Set(all))
   }
 })
 

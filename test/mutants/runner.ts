@@ -1,5 +1,6 @@
 /** Runs one mutant in a workspace: applies it, builds, runs its tests, and always reverts it. */
-import { compiled, type Mutant } from './mutant.js'
+import { compiled } from '../runner/files.js'
+import type { Mutant } from './mutant.js'
 import type { MutatedFile, Places } from './place.js'
 
 /** A copy of the repository that may be modified. */
@@ -26,6 +27,8 @@ export interface MutantResult {
   readonly verdict: Verdict
   /** Which test caught the mutant, or why it could not be run. */
   readonly detail: string
+  /** The test that failed. */
+  readonly catcher?: string
 }
 
 /** Timeout of one test: three times the CPU time of the slowest, because mutants run in parallel. */
@@ -59,7 +62,12 @@ export async function runMutant(workspace: Workspace, mutant: Mutant): Promise<M
       const { outcome, output } = await workspace.test(compiled(test), mutant.timeoutMs ?? TIME_LIMIT_MS)
       if (outcome === 'passed') continue
       const seed = SEED.exec(output)?.[0]
-      return { mutant, verdict: 'caught', detail: `${test} ${outcome}${seed === undefined ? '' : `: ${seed}`}` }
+      return {
+        mutant,
+        verdict: 'caught',
+        catcher: test,
+        detail: `${test} ${outcome}${seed === undefined ? '' : `: ${seed}`}`,
+      }
     }
     return { mutant, verdict: 'survived', detail: `${mutant.tests.join(', ') || 'no test'} passed` }
   } catch (error) {

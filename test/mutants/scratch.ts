@@ -13,8 +13,8 @@ import type { TestResult, Workspace } from './runner.js'
 const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
 const BUILD_LIMIT_MS = 120_000
 const OUTPUT_CHARS_MAX = 20_000
-/** Enough cases to catch every mutant, and no time budget, so that a verdict does not depend on the machine. */
-const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SIM_MINUTES: '0' }
+/** Enough cases to catch every mutant, a fixed seed and no time budget, so that a verdict is reproducible. */
+const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SEED: '1', TEST_UNTIL_MS: undefined }
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 
 /** Runs Node to completion, and kills its whole process group on timeout. */

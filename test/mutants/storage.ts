@@ -70,7 +70,7 @@ export const storageMutants: readonly Mutant[] = [
     violates: 'a flipped byte is either recovered exactly or rejected, on every start',
     find: 'if (options.salvage !== true) await verifyTables(path)',
     replace: 'if (options.salvage === false) await verifyTables(path)',
-    tests: ['test/storage/damage.soak.ts', 'test/storage/leveldb/tables.test.ts'],
+    tests: ['test/storage/leveldb/tables.test.ts', 'test/storage/damage.soak.ts'],
   },
   {
     name: 'storage: a snapshot is installed without its superblock',

@@ -3,8 +3,6 @@ import type { LeaseholdError } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { Fleet, LATENCY_MS, perSecond } from './fleet.js'
 
-const TIMEOUT_MS = 600_000
-
 const sum = (counts: readonly { tokens: number }[]): number => counts.reduce((all, { tokens }) => all + tokens, 0)
 
 function sweep<Row>(
@@ -14,7 +12,6 @@ function sweep<Row>(
   return (rows: readonly (Row & { readonly members: number })[]): void => {
     for (const row of rows) {
       t.test(`${title}: ${JSON.stringify(row).replaceAll('"', '')}`, async (t) => {
-        t.setTimeout(TIMEOUT_MS)
         const fleet = await Fleet.of(row.members)
         await check(t, fleet, row)
         fleet.assertBound(t)

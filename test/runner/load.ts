@@ -1,28 +1,16 @@
 /** The main module of every test process: runs the test files in its arguments one after another, and prints TAP. */
-import asyncHooks from 'node:async_hooks'
-import { syncBuiltinESMExports } from 'node:module'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import type { Test } from '#tap'
-import { scaled } from '../support/effort.js'
-import { compiled, isLong } from './plan.js'
+import { compiled, isQuick } from './files.js'
 import { FILE_COMMENT } from './tally.js'
 
 const files = process.argv.slice(2)
 // tap names a test's temporary directory after the main module, so that must differ between processes.
 process.argv.splice(1, Number.POSITIVE_INFINITY, resolve(compiled(files[0]!)))
-// tap tracks every promise to find the test that caused an uncaught error, which takes a tenth of the CPU time. At
-// quick effort, a shared process disables that hook and fails the running test instead.
-const untracked = scaled(false, files.length > 1)
-const { createHook } = asyncHooks
-if (untracked) asyncHooks.createHook = () => Object.assign(createHook({}), { enable: () => createHook({}) })
-syncBuiltinESMExports()
+// Coverage counts only this process. Its children run bundles, or are killed before they can write theirs.
+delete process.env.NODE_V8_COVERAGE
 // biome-ignore lint/style/noRestrictedImports: the loader compares nothing, and each test imports #tap itself.
 const { default: t } = await import('tap')
-asyncHooks.createHook = createHook
-syncBuiltinESMExports()
-const running = (test: Test): Test => [...(test.activeSubtests as Set<Test>)].map(running)[0] ?? test
-if (untracked) process.on('uncaughtException', (error) => running(t).threw(error))
 
 async function load(): Promise<void> {
   const cutShort = () => {
@@ -41,5 +29,5 @@ async function load(): Promise<void> {
 
 // Once a file has registered a teardown, tap ends as soon as no test is running, even if more files are to be loaded.
 // So loading is itself a test, and a quick file must not await its own tests at the top level.
-if (files.some(isLong)) await load()
+if (!files.every(isQuick)) await load()
 else t.test('the test files load', load)

@@ -4,20 +4,19 @@ import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { LONG } from '../simulation/budget.js'
-import { scaled } from '../support/effort.js'
-import { isLong, type Job, WEIGHT } from './plan.js'
+import { kindOf } from './files.js'
+import type { Job } from './plan.js'
 import type { Output } from './tally.js'
 
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 /** Replace tap's default of 30 s. Long enough for a busy machine, and still end a hang. */
-const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: LONG.timeout }
+const TIMEOUT_MINUTES = { test: 20, long: 25, soak: 120 }
+/** A background job can be starved for as long as the other jobs run. */
+const BACKGROUND_FACTOR = 3
 /** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
 const GRACE_MS = 60_000
 /** A larger young generation saves about a tenth of the CPU time. */
 const NODE_FLAGS = ['--enable-source-maps', '--max-semi-space-size=64']
-/** Short tests end before inlining repays its compilation, and leave no core idle for parallel garbage collection. */
-const QUICK_FLAGS = scaled([], ['--no-turbo-inlining', '--single-threaded-gc'])
 const NICEST = '19'
 
 const children = new Set<ChildProcess>()
@@ -36,11 +35,10 @@ async function lowerSessionPriority(pid: number): Promise<void> {
   })
 }
 
-export async function runJob({ files, weight }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
-  const background = weight === WEIGHT.background
-  const timeoutMs = TIMEOUT_MS[background ? 'background' : files.some(isLong) ? 'long' : 'quick']
-  const flags = files.some(isLong) ? NODE_FLAGS : [...NODE_FLAGS, ...QUICK_FLAGS]
-  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...flags, LOAD]
+export async function runJob({ files, lane }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
+  const background = lane === 'background'
+  const timeoutMs = TIMEOUT_MINUTES[kindOf(files[0]!)!] * 60_000 * (background ? BACKGROUND_FACTOR : 1)
+  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...NODE_FLAGS, LOAD]
   const child = spawn(command[0]!, [...command.slice(1), ...files], {
     // Extra certificates delay the start of every Node.js process, and tests bring their own.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },

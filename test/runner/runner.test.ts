@@ -1,80 +1,90 @@
 /** Tests the plan and the scheduler directly, and the whole runner on a folder of stand-in test files. */
 import { execFile } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
+import { parse } from 'yaml'
 import t, { type Test } from '#tap'
-import { seedOfCommit } from '../support/seed.js'
-import { BACKGROUND_JOBS, compiled, plan, RULES, schedule, select, testFiles } from './plan.js'
+import { scratch } from '../support/process.js'
+import { compiled, isSeeded, isUnder, kindOf, select, testFiles } from './files.js'
+import { PARTS, selectParts } from './parts.js'
+import { JOBS_MAX, type Lane, plan, SLOWEST, schedule, VIRTUAL } from './plan.js'
 
-t.test('files are selected by source, output or folder', async (t) => {
-  const all = ['test/a/x.long.ts', 'test/a/x.test.ts', 'test/ab/y.test.ts', 'test/raft/z.test.ts']
-  t.strictSame(select(all, [], false), all.slice(1))
-  t.strictSame(select(all, [], true), [all[0], all[3]], 'seeded quick tests are in the long suite too')
-  t.strictSame(select(all, ['./test/dist/a/x.long.js', 'test/a/', 'test/a/x.test.ts'], false), all.slice(0, 2))
-  t.strictSame(select(all, ['test/a'], true), [all[0]])
-  t.throws(() => select(all, ['test/a', 'test/b'], false), /test\/b is neither a test file nor a folder/)
+const ALL = testFiles()
+const GATE = select(ALL, [], ['test', 'long'])
+
+t.test('files are selected by kind, and by source, output or folder', async (t) => {
+  const all = ['test/a/x.long.ts', 'test/a/x.test.ts', 'test/ab/y.test.ts', 'test/a/z.soak.ts']
+  t.same(select(all, [], ['test']), all.slice(1, 3))
+  t.same(select(all, [], ['long', 'soak']), [all[0], all[3]])
+  t.same(select(all, ['./test/dist/a/x.long.js', 'test/a/', 'test/a/x.test.ts'], ['test']), all.slice(0, 2))
+  t.same(select(all, ['test/a'], ['long']), [all[0]])
+  t.throws(() => select(all, ['test/a', 'test/b'], ['test']), /test\/b is neither a test file nor a folder/)
 })
 
-t.test('the plan has every file once, and every rule applies to a file', async (t) => {
-  const all = testFiles()
-  const planned = plan(all).flatMap(({ files }) => files)
-  t.strictSame(planned.sort(), all)
-  const unused = RULES.filter(({ prefix }) => !all.some((file) => file.startsWith(prefix) && !file.endsWith('.test.ts')))
-  t.strictSame(unused, [])
+t.test('every file is in the gate or in the soak, and every prefix applies to a file', async (t) => {
+  t.same([...new Set([...GATE, ...selectParts(ALL, [])])].sort(), ALL)
+  t.same(
+    plan(ALL)
+      .flatMap(({ files }) => files)
+      .sort(),
+    ALL,
+  )
+  const unused = (prefixes: string[], files: string[]) =>
+    prefixes.filter((prefix) => !files.some((file) => isUnder(file, [prefix])))
+  t.same(unused([...VIRTUAL, ...SLOWEST], select(ALL, [], ['long', 'soak'])), [])
+  t.same(unused(Object.values(PARTS).flat(), select(ALL, [], ['soak'])), [])
 })
 
-t.test('jobs overlap as far as their weights allow', async (t) => {
-  const names = [
-    'deploy/pods',
-    'a/a',
-    'a/b',
-    'install/installs',
-    'install/programs',
-    'console/console',
-    'simulation/raft',
-  ]
-  const running = new Set<string>()
-  const starts: string[] = []
-  await schedule(plan(names.map((name) => `test/${name}.long.ts`)), async (job) => {
-    const name = /(\w+)\.long/.exec(job.name)![1]!
-    starts.push([...running.add(name)].join())
-    for (let turn = 0; turn < ({ raft: 30, installs: 1, programs: 3, console: 7, b: 6 }[name] ?? 2); turn++)
-      await setImmediate()
-    running.delete(name)
+t.test('the nightly workflow runs every part of the soak', async (t) => {
+  const { jobs } = parse(readFileSync('.github/workflows/ci.yml', 'utf8'))
+  const named = jobs.soak.strategy.matrix.args.flatMap((args: string) => args.split(' --')[0]!.split(' '))
+  t.same(named.sort(), Object.keys(PARTS).sort())
+})
+
+t.test('every guarantee lists a test that is in the gate', async (t) => {
+  const [, tables = ''] = readFileSync('test/README.md', 'utf8').split('## Tests by guarantee')
+  const rows = tables.split('\n').filter((line) => /^\| (?!guarantee)/.test(line))
+  const isInGate = (path: string) => GATE.some((file) => file.startsWith(path))
+  t.not(rows.length, 0)
+  t.same(
+    rows.filter((row) => !row.match(/(?<=`)test\/[^`]+/g)?.some(isInGate)),
+    [],
+  )
+})
+
+t.test('a test is randomized if it imports the seed through any module', async (t) => {
+  t.equal(isSeeded('test/machine/property.test.ts'), true)
+  t.equal(isSeeded('test/simulation/raft.long.ts'), false)
+})
+
+t.test('each lane runs as many jobs as it may, and only background jobs overlap an exclusive one', async (t) => {
+  const files = ['a/N.soak', 'a/N.long', 'simulation/N.long'].flatMap((name) =>
+    [1, 2, 3, 4, 5, 6].map((n) => `test/${name.replace('N', `${n}`)}.ts`),
+  )
+  const running: Record<Lane, number> = { background: 0, shared: 0, exclusive: 0 }
+  const most = { ...running }
+  const ended: string[] = []
+  await schedule(plan(files), async ({ name, lane }) => {
+    most[lane] = Math.max(most[lane], ++running[lane])
+    if (kindOf(name) === 'soak') t.match(running, { shared: 0, background: JOBS_MAX.background })
+    for (let turn = 0; turn < (lane === 'background' ? 20 : 1); turn++) await setImmediate()
+    running[lane]--
+    ended.push(name)
   })
-  t.strictSame(starts.slice(2), [
-    'raft,installs,programs',
-    'raft,programs,console',
-    'raft,console,a',
-    'raft,console,b',
-    'raft,pods',
-  ])
+  t.same(most, JOBS_MAX)
+  t.same(ended.sort(), files.sort())
 })
 
-t.test('background jobs wait for each other, and delay no other job', async (t) => {
-  const background = Array.from({ length: BACKGROUND_JOBS + 2 }, (_, at) => `test/simulation/${at}.long.ts`)
-  const starts: string[] = []
-  let [running, runningMax] = [0, 0]
-  await schedule(plan([...background, 'test/deploy/pods.soak.ts']), async ({ name }) => {
-    starts.push(name)
-    if (!background.includes(name)) return
-    runningMax = Math.max(runningMax, ++running)
-    await setImmediate()
-    running--
-  })
-  t.strictSame(starts, background.toSpliced(BACKGROUND_JOBS, 0, 'test/deploy/pods.soak.ts'))
-  t.strictSame({ running, runningMax }, { running: 0, runningMax: BACKGROUND_JOBS })
-})
-
-t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {
-  t.not(seedOfCommit('32c0ba7f00'), seedOfCommit('f495f07000'))
-  t.equal(seedOfCommit(''), 1)
-})
-
-/** Runs the runner on files with the given code. Returns its exit code, and its summary without the time. */
-function runOn(t: Test, files: Readonly<Record<string, string>>, ...args: string[]): Promise<[unknown, string[]]> {
-  const cwd = t.testdir({ 'package.json': '{ "type": "module" }' })
+/** Runs an entry point on files with the given code. Returns its exit code, and its summary without the time. */
+function runOn(
+  t: Test,
+  files: Readonly<Record<string, string>>,
+  entry: string,
+  ...args: string[]
+): Promise<[unknown, string[]]> {
+  const cwd = scratch(t)
+  writeFileSync(join(cwd, 'package.json'), '{ "type": "module" }')
   for (const [name, code] of Object.entries(files))
     for (const path of [`test/${name}.ts`, compiled(`test/${name}.ts`)]) {
       mkdirSync(dirname(join(cwd, path)), { recursive: true })
@@ -82,10 +92,16 @@ function runOn(t: Test, files: Readonly<Record<string, string>>, ...args: string
     }
   const options = { cwd, env: { PATH: process.env.PATH, TEST_SEED: '7' } }
   return new Promise((resolve) =>
-    execFile(process.execPath, [join(import.meta.dirname, 'main.js'), ...args], options, (error, stdout) => {
-      const summary = stdout.split('\n').filter((line) => /^(?:\w[\w ]*: | {2}\S| {4}[-+]\d)/.test(line))
-      resolve([error?.code ?? 0, summary.filter((line) => !/^(?:(?:not )?ok|time:) /.test(line))])
-    }),
+    execFile(
+      process.execPath,
+      [join(import.meta.dirname, `${entry}.js`), ...args],
+      options,
+      (error, stdout, stderr) => {
+        const summary = stdout.split('\n').filter((line) => /^(?:\w[\w ]*: | {2}\S| {4}[-+]\d)/.test(line))
+        if (error?.code === 2) summary.push(stderr.split('\n')[0]!)
+        resolve([error?.code ?? 0, summary.filter((line) => !/^(?:(?:not )?ok|time:|still running:) /.test(line))])
+      },
+    ),
   )
 }
 
@@ -98,7 +114,7 @@ const failed = (name: string, ...why: string[]) => [
 ]
 
 t.test('a skipped test is listed with its reason', async (t) => {
-  t.strictSame(await runOn(t, { 'a/a.test': PASSES, 'a/b.test': skips('needs etcd') }), [
+  t.strictSame(await runOn(t, { 'a/a.test': PASSES, 'a/b.test': skips('needs etcd') }, 'main'), [
     0,
     ['skipped: test/a/b.test.ts: inner (needs etcd)', 'tests: 2 passed, 0 failed, 1 skipped'],
   ])
@@ -116,7 +132,7 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
     'c/exits.long': `await ${PASSES}\nprocess.exit(0)`,
   }
   const paths = Object.keys(files).map((name) => `test/${name}.ts`)
-  t.strictSame(await runOn(t, files, '--require-programs', ...paths), [
+  t.strictSame(await runOn(t, files, 'main', '--require-programs', ...paths), [
     1,
     [
       'skipped: test/b/program.test.ts: inner (needs etcd)',
@@ -130,4 +146,40 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
       'tests: 4 passed, 6 failed, 2 skipped',
     ],
   ])
+})
+
+const SOAK = {
+  'support/seed': 'export const SEED = Number(process.env.TEST_SEED)',
+  'chaos/seeded.soak':
+    "import { SEED } from '../support/seed.js'\nt.test('seed 7', async (t) => SEED === 7 || t.fail('other'))",
+  'etcd/fixed.soak': PASSES,
+}
+
+t.test('the soak runs the named parts once, with the given seed', async (t) => {
+  t.same(await runOn(t, SOAK, 'soak', 'etcd', '--seed', '8'), [0, ['round 1: seed 8', 'soak: 1 passed, 0 failed']])
+})
+
+t.test('with time left, the soak repeats randomized tests until one fails, and prints its seed', async (t) => {
+  const [code, lines] = await runOn(t, SOAK, 'soak', '--minutes', '60')
+  const seed = lines[1]!.replace('round 2: seed ', '')
+  t.equal(code, 1)
+  t.same(lines, [
+    'round 1: seed 7',
+    `round 2: seed ${seed}`,
+    'failed: test/chaos/seeded.soak.ts',
+    '  seed 7',
+    `  again: TEST_SEED=${seed} TEST_EFFORT=full npm test -- test/chaos/seeded.soak.ts`,
+    'soak: 2 passed, 1 failed',
+  ])
+})
+
+t.test('the soak lists the files that it had no time for', async (t) => {
+  const [, lines] = await runOn(t, SOAK, 'soak', '--minutes', '0.0001')
+  t.ok(lines.includes('skipped: test/etcd/fixed.soak.ts: all tests (the time was up)'))
+})
+
+t.test('the soak rejects an unknown part, a bad time and a bad seed', async (t) => {
+  t.same(await runOn(t, SOAK, 'soak', 'sim'), [2, ['the soak has no part named "sim"']])
+  t.match(await runOn(t, SOAK, 'soak', '--minutes', '5m'), [2, [/^--minutes must be .* got "5m"$/]])
+  t.match(await runOn(t, SOAK, 'soak', '--seed', '0'), [2, [/^--seed must be .* got "0"$/]])
 })

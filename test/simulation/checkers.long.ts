@@ -10,12 +10,10 @@ import { EVERY_KIND_SEEDS, replayCommand, report, runSeed, SIZES, Summary, WHOLE
 /** A seed whose history is short and quick to check. */
 const SHORT_HISTORY_SEED = 2
 const STEPS_MAX = 200_000
-const LONG = { timeout: 900_000 }
-t.setTimeout(LONG.timeout)
 
 const simulated = runSeed(SHORT_HISTORY_SEED, { engine: 'raft', sizes: SIZES, twice: false, history: true })
 
-t.test('the history check rejects a successful renewal after a release', LONG, async (t) => {
+t.test('the history check rejects a successful renewal after a release', async (t) => {
   const { history, violation } = await simulated
   t.equal(violation, null)
   t.equal(checkHistory(history, STEPS_MAX).nonLinearizable, null)
@@ -93,7 +91,7 @@ t.test('the expiry check allows for a watermark hold that began in the milliseco
   t.match(violations, [/^late expiry: a with token 1/])
 })
 
-t.test('the workload shares leases, revokes single holders and reads several', LONG, async (t) => {
+t.test('the workload shares leases, revokes single holders and reads several', async (t) => {
   const { sharedSeen, history } = await simulated
   t.ok(sharedSeen >= 10, `${sharedSeen} grants and renewals overlapped with another holder`)
   t.match(history, /"f":"revoke","key":"[^"]+","value":{"token"/)

@@ -1,7 +1,7 @@
-/** New seeds on etcd: at least enough for every kind of fault to occur. */
-import { ALLOWANCES_SHARE, budgetedSeeds } from './budget.js'
-import { EVERY_KIND_SEEDS } from './seeds.js'
+/** Fresh seeds on etcd: enough for every kind of fault to occur. */
+import { consecutiveSeeds } from '../support/seed.js'
+import { ALLOWANCE_SEEDS, EVERY_KIND_SEEDS } from './seeds.js'
 import { testSeeds } from './test-seeds.js'
 
-testSeeds('etcd', budgetedSeeds(1, ALLOWANCES_SHARE), 0, true)
-testSeeds('etcd', budgetedSeeds(EVERY_KIND_SEEDS), 4)
+testSeeds({ engine: 'etcd', scenario: 'allowances', seeds: consecutiveSeeds(ALLOWANCE_SEEDS), twice: 1 })
+testSeeds({ engine: 'etcd', scenario: 'mixed', seeds: consecutiveSeeds(EVERY_KIND_SEEDS), twice: 4 })

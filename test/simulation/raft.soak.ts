@@ -1,6 +1,9 @@
-/** New seeds on Raft. TEST_SIM_SEEDS raises their minimum, which is enough for every kind of fault to occur. */
-import { ALLOWANCES_SHARE, budgetedSeeds } from './budget.js'
+/** Fresh seeds on Raft: enough for every kind of fault to occur. TEST_SIM_SEEDS raises their number. */
+import { consecutiveSeeds } from '../support/seed.js'
+import { ALLOWANCE_SEEDS } from './seeds.js'
 import { testSeeds } from './test-seeds.js'
 
-testSeeds('raft', budgetedSeeds(1, ALLOWANCES_SHARE), 1, true)
-testSeeds('raft', budgetedSeeds(Math.max(54, Number(process.env.TEST_SIM_SEEDS) || 0)), 4)
+const count = Math.max(54, Number(process.env.TEST_SIM_SEEDS) || 0)
+
+testSeeds({ engine: 'raft', scenario: 'allowances', seeds: consecutiveSeeds(ALLOWANCE_SEEDS), twice: 1 })
+testSeeds({ engine: 'raft', scenario: 'mixed', seeds: consecutiveSeeds(count), twice: 4 })

@@ -1,6 +1,4 @@
 /** Runs seeds and summarizes them: failures, replay commands and fault counts. */
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowance-checker.js'
 import type { EngineName } from './engines/engine.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
@@ -18,6 +16,7 @@ const UNDECIDED_SHARE_MAX = 0.01
 export const WHOLE_RUN_SEEDS = 200
 const UNDECIDED_SHARE_MAX_SHORT_RUN = 0.03
 const EVENTS_SHOWN = 25
+const EXAMPLES_MAX = 3
 
 export interface RunOptions extends SimulationOptions {
   /** Run each seed twice and require identical traces. */
@@ -41,12 +40,6 @@ export async function runSeed(seed: number, { twice, ...options }: RunOptions): 
   }
   if (outcome.simulatedMs < SIMULATED_MS_MIN) return failure('the simulation was too short')
   return outcome
-}
-
-/** Reads the regression seeds from seeds.txt. */
-export function regressionSeeds(root: string): number[] {
-  const text = readFileSync(join(root, 'test', 'simulation', 'seeds.txt'), 'utf8')
-  return text.split('\n').flatMap((line) => (/^\d/.test(line) ? [Number.parseInt(line, 10)] : []))
 }
 
 /** Returns the command that replays a seed. It includes the sizes, because they affect what the seed does. */
@@ -86,6 +79,8 @@ export class Summary {
   /** Null outside the allowance scenario. */
   allowances: Outcome['allowances'] = null
   readonly injected: Map<FaultKind, number>
+  /** For each fault kind, the seeds in which it occurred first. */
+  readonly #examples = new Map<FaultKind, number[]>()
 
   constructor(engine: EngineName) {
     this.injected = new Map(FAULTS[engine].map((kind) => [kind, 0]))
@@ -104,18 +99,26 @@ export class Summary {
     this.names += outcome.names
     this.undecided += outcome.undecided
     if (outcome.allowances) this.allowances = addCounts(this.allowances ?? NO_ALLOWANCE_COUNTS, outcome.allowances)
-    for (const [kind, count] of outcome.injected) this.injected.set(kind, (this.injected.get(kind) ?? 0) + count)
+    for (const [kind, count] of outcome.injected) {
+      this.injected.set(kind, (this.injected.get(kind) ?? 0) + count)
+      const examples = this.#examples.get(kind) ?? []
+      if (count > 0 && examples.length < EXAMPLES_MAX) this.#examples.set(kind, [...examples, outcome.seed])
+    }
   }
 
   /** Coverage gaps of the run as a whole, even if every seed passed. Short runs are exempt. */
   get coverageGaps(): readonly string[] {
+    const seedsMin = this.allowances === null ? EVERY_KIND_SEEDS : ALLOWANCE_SEEDS
+    return this.passed + this.failed < seedsMin ? [] : this.allGaps
+  }
+
+  /** What the run did not exercise, however short it was. */
+  get allGaps(): readonly string[] {
     const seeds = this.passed + this.failed
     if (this.allowances !== null) {
       const { unknown: _, ...required } = this.allowances
-      const isVacuous = seeds >= ALLOWANCE_SEEDS && Object.values(required).includes(0)
-      return isVacuous ? [`too little was exercised: ${describeCounts(this.allowances)}`] : []
+      return Object.values(required).includes(0) ? [`too little was exercised: ${describeCounts(this.allowances)}`] : []
     }
-    if (seeds < EVERY_KIND_SEEDS) return []
     const gaps = [...this.injected].flatMap(([kind, count]) => (count === 0 ? [`never injected: ${kind}`] : []))
     const shareMax = seeds < WHOLE_RUN_SEEDS ? UNDECIDED_SHARE_MAX_SHORT_RUN : UNDECIDED_SHARE_MAX
     if (this.admittedByKey === 0) gaps.push('no per-key quota admitted anything')
@@ -137,7 +140,10 @@ export class Summary {
       `${hours} simulated hours, ${this.operations} operations, ${this.executed} commands executed`,
       ...(this.allowances === null ? workloads : [describeCounts(this.allowances)]),
       `${this.names} lease histories checked for linearizability, ${this.undecided} of them without a verdict`,
-      ...[...this.injected].map(([kind, count]) => `  ${kind.padEnd(28)}${String(count).padStart(8)}`),
+      ...[...this.injected].map(
+        ([kind, count]) =>
+          `  ${kind.padEnd(28)}${String(count).padStart(8)}  seeds: ${this.#examples.get(kind)?.join(', ') ?? 'none'}`,
+      ),
     ]
   }
 }

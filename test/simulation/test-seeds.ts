@@ -1,28 +1,37 @@
 /** Runs simulations as a test. */
 import t from '#tap'
-import { LONG } from './budget.js'
 import type { EngineName } from './engines/engine.js'
 import { report, SIZES, Summary } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
 
-/** Runs consecutive `seeds` until one fails. The first `twice` of them run twice, to check determinism. */
-export function testSeeds(engine: EngineName, seeds: Iterable<number>, twice: number, allowances = false): void {
+/** `mixed` has the lease, quota and pool workloads. */
+export type Scenario = 'mixed' | 'allowances'
+
+export interface SeedTest {
+  readonly engine: EngineName
+  readonly scenario: Scenario
+  readonly seeds: Iterable<number>
+  /** How many of the first seeds run twice, to check determinism. */
+  readonly twice: number
+  /** Requires every fault kind and workload to occur, however few the seeds are. */
+  readonly exhaustive?: boolean
+}
+
+/** Defines a test that runs the seeds until one fails. */
+export function testSeeds({ engine, scenario, seeds, twice, exhaustive = false }: SeedTest): void {
+  const allowances = scenario === 'allowances'
   const subject = allowances ? 'allowances' : 'invariants'
-  const title = `on ${engine}, ${subject} hold under faults, the cluster recovers, and runs are deterministic`
-  t.setTimeout(LONG.timeout)
-  t.test(title, LONG, async (t) => {
+  t.test(`on ${engine}, ${subject} hold under faults, the cluster recovers, and runs are deterministic`, async (t) => {
     const summary = new Summary(engine)
     const worker = new SimulationWorker()
     t.teardown(() => worker.end())
-    let first: number | undefined
     for (const seed of seeds) {
-      first ??= seed
-      const outcome = (await worker.run(seed, { engine, sizes: SIZES, allowances, twice: seed < first + twice }))!
+      const outcome = (await worker.run(seed, { engine, sizes: SIZES, allowances, twice: summary.passed < twice }))!
       summary.add(outcome)
       if (outcome.violation !== null) return void t.fail(report(outcome, SIZES))
     }
-    const replay = `npm run sim -- --engine ${engine} --from ${first} --seeds ${summary.passed}${allowances ? ' --allowances' : ''}`
-    for (const line of [`seeds run: ${replay}`, ...summary.lines()]) t.comment(line)
-    t.equal(summary.coverageGaps.join(), '', 'the seeds exercised what they should')
+    for (const line of [`seeds run: ${summary.passed} (${engine}, ${scenario})`, ...summary.lines()]) t.comment(line)
+    const gaps = exhaustive ? summary.allGaps : summary.coverageGaps
+    t.same(gaps, [], 'the seeds exercise every fault kind and workload; see test/simulation/README.md')
   })
 }

@@ -1,23 +1,23 @@
-/** The seed of all randomized tests. */
-import { spawnSync } from 'node:child_process'
+/** The seed of all randomized tests. `npm run soak` runs the tests that import it with fresh seeds. */
+
+/** Leaves room for tests that count up from the seed. */
+export const SEED_MAX = 2 ** 30
 
 /** TEST_SEED, or 1 by default. */
-export const SEED = seedOf(process.env.TEST_SEED)
+export const SEED = seedOf(process.env.TEST_SEED ?? '1', 'TEST_SEED')
 
-/** Parses a seed. The upper limit leaves room for tests that count up from it. */
-export function seedOf(text: string | undefined): number {
-  const seed = Number(text ?? 1)
-  if (!Number.isInteger(seed) || seed < 1 || seed > 2 ** 30)
-    throw new Error(`TEST_SEED must be an integer from 1 to 2^30, got ${text}`)
+/** Parses the value of the flag or variable `name`. */
+export function seedOf(text: string, name: string): number {
+  const seed = Number(text)
+  if (!Number.isInteger(seed) || seed < 1 || seed > SEED_MAX)
+    throw new Error(`${name} must be an integer from 1 to 2^30, got "${text}"`)
   return seed
 }
 
-/** Maps a commit hash to a seed from 1 to a million. An empty hash gives 1. */
-export const seedOfCommit = (hash: string): number => 1 + (Number.parseInt(hash.slice(0, 8) || '0', 16) % 1_000_000)
+/** Whether the time budget of `npm run soak -- --minutes M` has passed. */
+export const isTimeUp = (): boolean => Date.now() >= Number(process.env.TEST_UNTIL_MS ?? Number.POSITIVE_INFINITY)
 
-/** The seed of the long tests: TEST_SEED if it is set, or else that of the commit that is checked out. */
-export function commitSeed(): number {
-  if (process.env.TEST_SEED !== undefined) return SEED
-  const { status, stdout } = spawnSync('git', ['rev-parse', 'HEAD'], { encoding: 'utf8' })
-  return seedOfCommit(status === 0 ? stdout : '')
+/** Yields `count` consecutive seeds from SEED. If the time is up, it stops early, but not before `countMin`. */
+export function* consecutiveSeeds(count: number, countMin = 1): Generator<number> {
+  for (let at = 0; at < count && (at < countMin || !isTimeUp()); at++) yield SEED + at
 }

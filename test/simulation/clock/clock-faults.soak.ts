@@ -1,21 +1,19 @@
-/** Runs at least a thousand clock fault scenarios, and checks that they catch a set of mutants. */
+/** Runs a thousand clock fault scenarios, and checks that they catch a set of mutants. */
 
 import { type ClusterMs, GRANTED, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import t from '#tap'
-import { budgetedSeeds, LONG } from '../budget.js'
+import { consecutiveSeeds } from '../../support/seed.js'
 import { type ClockMutant, runScenario } from './clock-faults.js'
 import { checkClockFaults } from './run-clock-faults.js'
 
-/** A scenario is far cheaper than a seed of the cluster simulator, so these get only a part of the time budget. */
-const SEEDS = budgetedSeeds(1_000, 0.5)
+/** The minimum is enough for every scenario to be exercised. */
+const SEEDS = consecutiveSeeds(1_000, 200)
 /** A mutant survives if this many seeds do not catch it. */
 const MUTANT_SEEDS = 400
 
-t.setTimeout(LONG.timeout)
-
-t.test('a lease expires locally before another client can acquire it', LONG, (t) => checkClockFaults(t, SEEDS))
+t.test('a lease expires locally before another client can acquire it', (t) => checkClockFaults(t, SEEDS))
 
 /** Returns the first seed that catches the mutant, or 0 if it survives. */
 async function firstCatchingSeed(mutant: ClockMutant): Promise<number> {
@@ -93,7 +91,7 @@ const MUTANTS: Readonly<Record<string, ClockMutant>> = {
   'a replay that returns the original remaining time': { tampering: { replica: replaysFirstRemaining } },
 }
 
-t.test('the scenarios catch every mutant', LONG, async (t) => {
+t.test('the scenarios catch every mutant', async (t) => {
   for (const [name, mutant] of Object.entries(MUTANTS)) {
     const seed = await firstCatchingSeed(mutant)
     t.ok(seed > 0, `${name}: caught by seed ${seed}`)
