@@ -39,6 +39,8 @@ export const HTTP_LIMITS = {
   deadlineMs: 10_000,
   /** Time after which a write fails with OUTCOME_UNKNOWN. It does not count time in a queue. */
   answerMs: 30_000,
+  /** How long `whoami` waits for a quorum. A read barrier can outlast the timeouts of the console and the CLI. */
+  whoamiBarrierMs: 2_000,
 
   // Long polling of queued acquires
   /** How long a waiter counts as connected after a poll ends. */

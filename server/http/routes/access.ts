@@ -247,7 +247,13 @@ function introspectionRoutes(app: App, context: Context): void {
     },
     async (request, reply) => {
       // Without a quorum, report the permissions that this member currently enforces.
-      await context.replica.readBarrier().catch(() => {})
+      await new Promise<void>((resolve) => {
+        const cancel = context.clock.after(context.limits.whoamiBarrierMs, resolve)
+        void context.replica
+          .readBarrier()
+          .then(resolve, () => resolve())
+          .then(cancel)
+      })
       request.span.auth.assertValid()
       const { enabled: on } = context.replica.state.access
       const { principal, authentication: proof, rights } = request.span.auth
