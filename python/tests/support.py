@@ -18,24 +18,36 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from leasehold import Client, LeaseholdError, _clock, _timers
+from leasehold import Client, LeaseholdError, _clock, _timers, _transport
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
+HANG = 120  # The seconds that a test waits for anything. It only catches a hang, so no slow machine reaches it.
+# Sets a member's date to noon on the 10th, so that no day or month ends during a test.
+MID_MONTH = f"""--import=data:text/javascript,const now = Date.now;
+Date.now = () => now() - {int(time.time() * 1000)} + Date.UTC(2030, 5, 10, 12)"""
 
 
-def until(condition, timeout=60):
-    deadline = time.monotonic() + timeout
+def until(condition):
+    deadline = time.perf_counter() + HANG  # Tests replace `time.monotonic`.
     while not (result := condition()):
-        if time.monotonic() > deadline:
+        if time.perf_counter() > deadline:
             raise AssertionError("the condition did not become true")
         time.sleep(0.02)
     return result
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as sock:
-        return sock.getsockname()[1]
+    """On Linux it stays bound, so that the kernel assigns it to no other socket. A member can still listen on it."""
+    sock = socket.socket()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    sock.bind(("127.0.0.1", 0))
+    port = sock.getsockname()[1]
+    if sys.platform == "linux":
+        atexit.register(sock.close)
+    else:
+        sock.close()
+    return port
 
 
 def temporary_directory():
@@ -51,7 +63,9 @@ class Member:
         handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
         self.opener = urllib.request.build_opener(*handlers)
         self.headers = {}
-        serve = ["node", ROOT / "server/dist/cli/main.js", "serve", "--listen", f"127.0.0.1:{self.port}"]
+        node = ["node"] if context else ["node", MID_MONTH]  # Certificates need the real date.
+        serve = [*node, ROOT / "server/dist/cli/main.js", "serve", "--listen", f"127.0.0.1:{self.port}"]
+        serve += ["--election-timeout", "2s"]  # The longest, so that a busy machine does not depose a leader.
         self.process = subprocess.Popen([*serve, "--data", temporary_directory(), *flags], stdout=subprocess.DEVNULL)
         atexit.register(self.kill)
 
@@ -75,7 +89,7 @@ class Member:
         headers = {**self.headers, **({"content-type": "application/json"} if body else {})}
         try:
             response = self.opener.open(
-                urllib.request.Request(self.url + path, data, headers, method=method), timeout=30
+                urllib.request.Request(self.url + path, data, headers, method=method), timeout=HANG
             )
         except urllib.error.HTTPError as error:
             response = error
@@ -178,14 +192,31 @@ def forward(member, request):
 def run_program(name, *args):
     """Runs a script of `programs/`, and returns the JSON that it prints."""
     command = [sys.executable, "-B", Path(__file__).parent / "programs" / name, *map(str, args)]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=240)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=5 * HANG)
     assert result.returncode == 0, result.stderr
     return json.loads(result.stdout)
+
+
+async def patient_attempt(transport, sending, endpoint, number, _patience, attempt=_transport.Transport._attempt):
+    """Waits for the response even beyond the call's timeout, which then only ends the retries."""
+    deadline = sending.deadline
+    try:
+        sending.deadline += HANG
+        return await attempt(transport, sending, endpoint, number, 86400)
+    finally:
+        sending.deadline = deadline
 
 
 class Case(unittest.TestCase):
     def setUp(self):
         self.name = uuid.uuid4().hex
+        self._patience = mock.patch.object(_transport.Transport, "_attempt", patient_attempt)
+        self._patience.start()
+        self.addCleanup(self._patience.stop)
+
+    def let_attempts_time_out(self):
+        """For tests of a server that does not respond. In all others, a slow response causes no retry or error."""
+        self._patience.stop()
 
     def connect(self, endpoints, **options):
         """A client that tries the endpoints in the given order."""

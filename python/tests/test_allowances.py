@@ -15,7 +15,7 @@ from support import Case, Member, Stub, forward, free_port, problem, response, s
 from test_middleware import fail, get, hello
 from test_waiting_takes import body_of, header_of, queued
 
-from leasehold import AsyncClient, LeaseholdError, _transport
+from leasehold import AsyncClient, LeaseholdError
 from leasehold.middleware import WSGIRateLimit
 from leasehold.quota_settings import parse_allowance, parse_rate
 
@@ -32,10 +32,6 @@ def attempts_of(requests):
 class AllowanceCase(Case):
     def setUp(self):
         super().setUp()
-        # On a loaded machine, a slow response must not cause an attempt that a test does not expect.
-        patch = mock.patch.object(_transport, "_PATIENCE_FACTOR", 1e6)
-        patch.start()
-        self.addCleanup(patch.stop)
         self.member = shared_member()
         self.client = self.connect(self.member.url)
         self.quota = self.client.quota(self.name)
@@ -167,7 +163,6 @@ class ExactnessTest(AllowanceCase):
         for lost in (None, problem(504, "OUTCOME_UNKNOWN")):
             stub = self.proxy({1: lost, 4: lost, 5: lost, 7: lost})  # The second and the eighth are peeks.
             client = self.connect(stub.url)
-            client._transport._state.write_patience = 10
             self.assertTrue(client.quota(self.name).try_take(key="a"))
             self.assertTrue(client.quota(self.name).try_take(key="a"))
             self.assertTrue(client.take_all([{"quota": self.name, "key": "a"}, {"quota": self.name, "key": "b"}]))
@@ -296,6 +291,7 @@ class ExactnessTest(AllowanceCase):
         self.assertEqual(self.used(), {})
 
     def test_usage_equals_the_admissions_when_the_leader_is_killed(self):
+        self.let_attempts_time_out()
         peers = {f"n{number}": f"127.0.0.1:{free_port()}" for number in (1, 2, 3)}
         cluster = ",".join(f"{name}={address}" for name, address in peers.items())
         members = {name: Member("--name", name, "--peer-listen", peers[name], "--cluster", cluster) for name in peers}
@@ -392,18 +388,28 @@ class MiddlewareTest(AllowanceCase):
         self.assertEqual(get(app)[0], 503)
 
     def test_a_timeout_is_refunded_only_if_the_request_was_rejected(self):
+        self.let_attempts_time_out()
+        now = [time.monotonic()]
+
+        def time_out(request):
+            if b"peek" in request:
+                return None
+            now[0] += 1  # Only once the take has been sent.
+            return b""
+
         for setting, status, used in (("deny", 503, {}), ("allow", 200, {"203.0.113.7": 1})):
-            stub = Stub(self, lambda request: None if b"peek" in request else b"")
+            stub = Stub(self, time_out)
             app = self.limit(stub.url, timeout=0.1, when_unavailable=setting)
-            self.assertEqual(get(app)[0], status)
-            first = until(lambda stub=stub: stub.requests)[0]
-            forward(self.member, first)
+            with mock.patch("time.monotonic", lambda: now[0]):
+                self.assertEqual(get(app)[0], status)
+            forward(self.member, stub.requests[0])
             refunds = app._limiter._quota._transport.refunds
             stub.handle = lambda request: forward(self.member, request)
             until(lambda refunds=refunds: refunds._wakeup is None)
             self.assertEqual(self.used(), used)
 
     def test_limit_reached_never_fails_open(self):
+        self.let_attempts_time_out()
         now = [time.monotonic()]
         full = problem(503, "LIMIT_REACHED")
 

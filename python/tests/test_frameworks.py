@@ -12,7 +12,9 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from support import Case, secure_member, temporary_directory, until
+from support import HANG, Case, secure_member, temporary_directory, until
+
+GUNICORN = ("gunicorn", "--bind", "fd://{}", "--timeout", str(HANG))
 
 
 def needs(*modules):
@@ -42,7 +44,7 @@ class FrameworkTest(Case):
         self.addCleanup(os.killpg, server.pid, signal.SIGKILL)
 
     def request(self, path, address="192.0.2.1", body=None):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=HANG)
         try:
             connection.request("GET" if body is None else "POST", path, body, {"X-Forwarded-For": address})
             response = connection.getresponse()
@@ -63,12 +65,12 @@ class FrameworkTest(Case):
         self.assertNotIn("Traceback", self.log.read_text())
 
     def check_gunicorn(self, *flags):
-        self.serve("gunicorn", "--bind", "fd://{}", *flags, "web_apps:django_wsgi()")
+        self.serve(*GUNICORN, *flags, "web_apps:django_wsgi()")
         self.check_limit()
 
     def check_gevent(self, *flags):
         """More takes wait than there are workers, and other requests are still served."""
-        self.serve("gunicorn", "--bind", "fd://{}", "--worker-class", "gevent", *flags, "web_apps:django_wsgi()")
+        self.serve(*GUNICORN, "--worker-class", "gevent", *flags, "web_apps:django_wsgi()")
         member, path = secure_member()[0], f"/v1/quotas/{self.name}"
         member.api("PUT", f"{path}/blocks/held", durationMs=600_000)
         with ThreadPoolExecutor(4) as threads:
@@ -109,6 +111,7 @@ class FrameworkTest(Case):
         self.check_limit()
         self.assertEqual(json.loads(self.request("/events")[2]), ["started"])
         exhausted = {"X-Forwarded-For": "2001:db8::1"}
-        with connect(f"ws://127.0.0.1:{self.port}/socket", additional_headers=exhausted, proxy=None) as websocket:
+        url = f"ws://127.0.0.1:{self.port}/socket"
+        with connect(url, additional_headers=exhausted, proxy=None, open_timeout=HANG) as websocket:
             websocket.send("hello")
             self.assertEqual(websocket.recv(60), "hello")

@@ -107,7 +107,7 @@ class InterruptionTest(Case):
                     forward(self.member, request)
                 fired.append(True)
                 signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-                return b""
+                return None  # If the signal came just before `poll`, Python handles it only when that returns.
             return forward(self.member, request)
 
         def handler(*_):

@@ -35,7 +35,7 @@ class LanesTest(Case):
     def test_time_queued_counts_only_while_nothing_is_answered(self):
         now, turn = [0.0], threading.Semaphore(0)
         stub = Stub(self, lambda request: turn.acquire() and problem(404, "LEASE_NOT_FOUND"))
-        client, monotonic = self.small_client(stub.url, timeout=100), time.monotonic
+        client, monotonic = self.small_client(stub.url, timeout=1000), time.monotonic
         calls = client._transport._state.lanes.calls
         calls.size = 1
         with mock.patch("time.monotonic", lambda: monotonic() + now[0]), ThreadPoolExecutor(5) as threads:
@@ -43,8 +43,8 @@ class LanesTest(Case):
             until(lambda: len(calls.queue) == 4)
             for done in range(5):
                 until(lambda done=done: sum(read.done() for read in reads) == done and len(stub.requests) > done)
-                now[0] += 40
-                turn.release(len(stub.requests) - done)
+                now[0] += 400
+                turn.release()
             self.assertEqual([read.result() for read in reads], [None] * 5)
 
         client = self.small_client(Stub(self, lambda request: b"").url, timeout=0.2)
@@ -91,6 +91,7 @@ class LanesTest(Case):
         until(lambda: not client._transport.lanes.renewers._threads)
 
     def test_a_stall_fails_no_call_before_its_timeout(self):
+        self.let_attempts_time_out()
         stub = Stub(self, lambda request: b"" if b"Leasehold-Attempt: 1\r" in request else response(200, GRANT))
         client = self.connect(stub.url)
         with ThreadPoolExecutor(30) as threads:

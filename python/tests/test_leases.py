@@ -33,6 +33,7 @@ class LeaseTest(Case):
     def revoke(self):
         self.member.api("DELETE", f"/v1/leases/{self.name}")
 
+    @mock.patch("leasehold._lanes.Lanes.poll_seconds", lambda *_: 30)  # Only the end of the wait names the holder.
     def test_a_block_excludes_others_and_releases(self):
         with self.client.lease(self.name, ttl=86400, holder="a", meta="é") as lease:
             for wait in (0, 0.05):
@@ -220,6 +221,7 @@ class LeaseTest(Case):
 
 class FailoverTest(Case):
     def test_a_waiter_leaves_a_frozen_member_and_keeps_its_place_and_a_holder_survives_the_leader(self):
+        self.let_attempts_time_out()
         peers = ",".join(f"n{i}=127.0.0.1:{free_port()}" for i in range(3))
         members = {f"n{i}": Member("--name", f"n{i}", "--cluster", peers) for i in range(3)}
         for member in members.values():
@@ -229,12 +231,12 @@ class FailoverTest(Case):
         leader = members.pop(until(lambda: members["n0"].api("GET", "/v1/cluster").get("leader")))
         frozen, healthy = members.values()
         holder = self.connect([leader.url, healthy.url])
-        lease = holder.acquire(self.name, ttl=120)
+        lease = holder.acquire(self.name, ttl=1200)
         with ThreadPoolExecutor() as threads:
             waiter = self.connect([frozen.url, healthy.url])
-            first = threads.submit(waiter.acquire, self.name, wait=60, ttl=120)
+            first = threads.submit(waiter.acquire, self.name, wait=600, ttl=1200)
             until(lambda: leader.waiters(self.name) == 1)
-            second = threads.submit(holder.acquire, self.name, wait=60, ttl=120)
+            second = threads.submit(holder.acquire, self.name, wait=600, ttl=1200)
             until(lambda: leader.waiters(self.name) == 2)
             frozen.process.send_signal(signal.SIGSTOP)
             until(lambda: waiter._transport._state.endpoints[0].url == healthy.url)
@@ -243,10 +245,10 @@ class FailoverTest(Case):
             self.assertFalse(second.done())
             frozen.process.send_signal(signal.SIGCONT)
             advance = self.fast_forward()
-            with holder.lease(f"{self.name}-long", ttl=100, renew_for=3600) as long:
+            with holder.lease(f"{self.name}-long", ttl=1000, renew_for=3600) as long:
                 leader.kill()
-                advance(35)
-                until(lambda: long.remaining > 70)
+                advance(350)
+                until(lambda: long.remaining > 700)
             lease.renew()
             self.assertTrue(lease.release())
             self.assertTrue(second.result().release())

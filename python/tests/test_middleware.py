@@ -251,6 +251,7 @@ class OutageTest(MiddlewareCase):
             self.assertEqual([breaker.start_probe() for _ in probes], probes)
 
     def test_a_frozen_member_costs_the_timeout_of_the_middleware(self):
+        self.let_attempts_time_out()
         for wait in (0, 0.05):
             app = self.limit(url=Stub(self, lambda request: b"").url, timeout=0.05, wait=wait, when_unavailable="allow")
             app._limiter._quota._transport.timeout = 3600

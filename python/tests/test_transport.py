@@ -9,7 +9,7 @@ import traceback
 import unittest
 from unittest import mock
 
-from support import GRANT, Case, Stub, free_port, problem, response, secure_member, until
+from support import GRANT, HANG, Case, Stub, free_port, problem, response, secure_member, until
 
 from leasehold import Client, LeaseholdError
 
@@ -34,19 +34,23 @@ class TransportTest(Case):
         def handle(request):
             if b"/renew" in request and b"Leasehold-Attempt: 1\r" not in request:
                 second_attempt.set()
-                time.sleep(30)
-            elif b"/renew" in request and not second_attempt.is_set():
-                second_attempt.wait(30)
+                return b""
+            if b"/renew" in request and not second_attempt.is_set():
+                second_attempt.wait(HANG)
             elif b"/renew" in request:
                 time.sleep(1.5)
             return response(200, {**GRANT, "ttlMs": 600_000, "remainingMs": 600_000})
 
         stub = Stub(self, handle)
-        lease = self.connect(stub.url, timeout=20).acquire("a", ttl=600)
+        client = self.connect(stub.url, timeout=HANG)
+        lease = client.acquire("a", ttl=600)
+        self.let_attempts_time_out()
+        client._transport._state.write_patience = 0
         lease.renew()
-        self.assertEqual(len(stub.requests), 3)
+        self.assertTrue(second_attempt.is_set())
+        stub.requests.clear()
         lease.renew()
-        self.assertEqual(len(stub.requests), 4)
+        self.assertEqual(len(stub.requests), 1)
 
     def test_the_budget_bounds_retries(self):
         stub = Stub(self, lambda request: problem(503, "OVERLOADED"))
@@ -91,6 +95,7 @@ class TransportTest(Case):
             self.assertIn(detail, str(self.fails("UNREACHABLE", self.take(Stub(self, lambda _, r=reply: r).url))))
 
     def test_a_response_that_never_ends_times_out(self):
+        self.let_attempts_time_out()
         self.fails("UNREACHABLE", self.take(Stub(self, lambda request: TAKEN[:-1]).url, timeout=0.2))
 
     def test_a_closed_client_rejects_calls(self):

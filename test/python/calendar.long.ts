@@ -23,7 +23,6 @@ const WEEK_S = 7 * 86_400
 const hasDatabase = (): boolean =>
   spawnSync('python3', ['-c', 'import zoneinfo; zoneinfo.ZoneInfo("Europe/Berlin")']).status === 0
 const skip = pythonMissing() || (!hasDatabase() && 'needs the tzdata package')
-const options = { skip, timeout: 300_000 }
 
 /** The time up to which Intl has the same offsets. It does not use the code under test. */
 function sameOffsetsUntil({ zone, offsets, until }: Zone): number {
@@ -74,13 +73,13 @@ async function compare(t: Test, args: readonly (string | number)[]): Promise<{ f
   return { full: all - partial.length, all }
 }
 
-t.test('every zone, for ten years', options, async (t) => {
+t.test('every zone, for ten years', { skip }, async (t) => {
   const { full, all } = await compare(t, [2021, 2031, 1])
   t.ok(all > 400, 'all zones are listed')
   t.ok(full >= 0.95 * all, `${full} of ${all} are compared in full`)
 })
 
-t.test('every anchor, in the zones with the oddest changes', options, async (t) => {
+t.test('every anchor, in the zones with the oddest changes', { skip }, async (t) => {
   const zones = ['UTC', 'Pacific/Apia', 'America/Sao_Paulo', 'America/Havana', 'America/St_Johns', 'America/Caracas']
   zones.push('Australia/Lord_Howe', 'Pacific/Chatham', 'Antarctica/Troll')
   t.same(await compare(t, [2009, 2019, 31, ...zones]), { full: zones.length, all: zones.length })

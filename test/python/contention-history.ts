@@ -58,7 +58,8 @@ function unseenGrants(reports: readonly HolderReport[], events: readonly Chained
 export function checkCalls(reports: readonly HolderReport[], events: readonly ChainedEvent[]) {
   const calls = reports.filter(({ f }) => f !== 'valid' && f !== 'suspend').map(operationOf)
   const unseen = unseenGrants(reports, events)
-  return { ...checkModel('lease', writeLines([...calls, ...unseen]), nowMs), unseen: unseen.length }
+  // With a clock that stands still, only the number of steps limits the search.
+  return { ...checkModel('lease', writeLines([...calls, ...unseen]), () => 0), unseen: unseen.length }
 }
 
 /** Describes each pair of grants of one slot that their holders believed valid at the same time. */

@@ -9,17 +9,17 @@ import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from '#tap'
-import { ChaosCluster } from '../chaos/cluster.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
-import { scratch } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS } from '../support/until.js'
 import { checkCalls, type HolderReport, LEASES, nowMs, overlaps, TTL_MS } from './contention-history.js'
 import { type Child, pythonMissing, startPython } from './python.js'
 
+const MEMBERS = ['n1', 'n2', 'n3']
 const LANGUAGES = ['python', 'node'] as const
 /** In each phase, each language must get each lease this often. */
 const GRANTS_MIN = 3
-const WAIT_MS_MAX = 60_000
 
 function startNode(config: string): Child {
   const script = fileURLToPath(new URL('contender.child.js', import.meta.url))
@@ -34,8 +34,8 @@ class Contenders {
   readonly #children = new Map<string, Child>()
   readonly #closed: Promise<unknown[]>[] = []
 
-  constructor(t: Test, cluster: ChaosCluster, holders: readonly string[]) {
-    const endpoints = cluster.members.map(({ url }) => url)
+  constructor(t: Test, cluster: ProcessCluster, holders: readonly string[]) {
+    const endpoints = MEMBERS.map((name) => cluster.url(name))
     for (const holder of holders) {
       const wrongClock = holder === 'python-wrong'
       // Responses about other leases would correct the wrong clock with their cluster time.
@@ -89,7 +89,7 @@ class Contenders {
   }
 
   async #until(holds: () => boolean): Promise<boolean> {
-    for (const endMs = nowMs() + WAIT_MS_MAX; !holds() && nowMs() < endMs; await sleep(50)) {
+    for (const endMs = nowMs() + HANG_MS; !holds() && nowMs() < endMs; await sleep(50)) {
       for (const [holder, { exitCode }] of this.#children)
         if (exitCode !== null) throw new Error(`${holder} exited with code ${exitCode}`)
     }
@@ -99,48 +99,41 @@ class Contenders {
 
 const missing = process.platform === 'linux' ? pythonMissing() : 'needs Linux, where all processes share one clock'
 
-t.test('Python and Node contend for the same leases', { skip: missing ?? false, timeout: 400_000 }, async (t) => {
-  const options = {
-    engine: 'raft',
-    members: 3,
-    // Unlike `t.testdir()`, this folder is removed after the members have stopped.
-    folder: scratch(t),
-    network: null,
-    smallDisks: false,
-    shiftMs: 0,
-  } as const
-  const cluster = await ChaosCluster.open(options)
-  t.teardown(() => cluster.close())
+t.test('Python and Node contend for the same leases', { skip: missing ?? false }, async (t) => {
+  const cluster = new ProcessCluster(t)
+  await cluster.serve(...MEMBERS)
 
-  await t.test('through faults', { timeout: 300_000 }, async (t) => {
+  await t.test('through faults', async (t) => {
     const contenders = new Contenders(t, cluster, ['python-1', 'python-2', 'node-1', 'node-2'])
     await contenders.progress(t, 'no fault')
-    await (await cluster.leader()).end('SIGKILL')
+    const killed = await cluster.settled(...MEMBERS)
+    await cluster.kill(killed)
     await contenders.progress(t, 'leader killed')
-    await cluster.heal()
-    const leader = await cluster.leader()
-    leader.signal('SIGSTOP')
+    cluster.start(killed)
+    const leader = cluster.process(await cluster.settled(...MEMBERS)).child
+    leader.kill('SIGSTOP')
     await contenders.progress(t, 'leader frozen')
-    await cluster.heal()
+    leader.kill('SIGCONT')
+    await cluster.settled(...MEMBERS)
     await contenders.progress(t, 'leader resumed')
     for (const holder of ['python-1', 'node-1'])
       await contenders.suspend(holder, () => contenders.progress(t, `${holder} suspended past its TTL`))
     t.same(await contenders.stop(), [0, 0, 0, 0], 'every contender exits cleanly')
 
     const { reports } = contenders
-    const [events = []] = (await fetchHistories(cluster.members)).values()
+    const [events = []] = (await fetchHistories(MEMBERS.map((name) => ({ name, url: cluster.url(name) })))).values()
     const { violations, operations, unseen } = checkCalls(reports, events)
     const unknown = reports.filter(({ outcome }) => outcome === 'unknown').length
     t.same(violations, [], `linearizable: ${operations} operations, ${unknown} unknown, ${unseen} unseen grants`)
     t.same(overlaps(reports), [], 'no two holders believed that they had the same slot at once')
-    t.same(cluster.unexpectedExits, [], 'no member exited by itself')
+    await t.resolves(cluster.settled(...MEMBERS), 'no member exited by itself')
 
     const grants = reports.filter((one) => one.f === 'acquire' && one.key === 'try' && one.outcome === 'ok')
     const reused = { ...grants.at(-1)!, token: grants[0]!.token! }
     t.match(checkCalls([grants[0]!, reused], []).violations[0], /not linearizable/, 'a reused token would be rejected')
   })
 
-  await t.test('a Python client whose clock stops while it is suspended is caught', { timeout: 150_000 }, async (t) => {
+  await t.test('a Python client whose clock stops while it is suspended is caught', async (t) => {
     const contenders = new Contenders(t, cluster, ['python-wrong', 'node-3'])
     await contenders.suspend('python-wrong', () => contenders.nodeGrant())
     const found = overlaps(contenders.reports).find((one) => one.startsWith('queue'))

@@ -4,6 +4,7 @@ import { createClient } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import t from '#tap'
 import { scratch, serving } from '../support/process.js'
+import { HANG_MS } from '../support/until.js'
 import { pythonMissing, startPython } from './python.js'
 
 interface Answer {
@@ -41,9 +42,9 @@ function normalize({ status, headers, body }: Answer): unknown {
 }
 
 const skip = pythonMissing()
-t.test('Python and Node.js middleware respond alike', { skip, timeout: 120_000 }, async (t) => {
+t.test('Python and Node.js middleware respond alike', { skip }, async (t) => {
   const server = await serving(t, scratch(t))
-  const client = createClient({ endpoints: [server.url] })
+  const client = createClient({ endpoints: [server.url], timeout: HANG_MS })
   t.teardown(() => client.close())
   const bandwidths = [{ tokens: 2, perMs: DAY_MS }]
   for (const side of ['node', 'python']) {

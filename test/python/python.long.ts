@@ -34,10 +34,9 @@ const noSetuptools = missing(
   '-c',
   'import setuptools, pip; assert int(setuptools.__version__.split(".")[0]) >= 77',
 )
-const timeout = 300_000
 
 let skip = noPython
-await t.test('the unit tests pass against real members', { skip, timeout }, async (t) => {
+await t.test('the unit tests pass against real members', { skip }, async (t) => {
   const env = { PYTHONPATH: join(PROJECT, 'src') }
   const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-s', 'tests'], PROJECT, env)
   t.match(output, /^Ran [1-9]\d+ tests/m)
@@ -47,19 +46,19 @@ await t.test('the unit tests pass against real members', { skip, timeout }, asyn
 })
 
 skip = missing('ruff', 'ruff', '--version')
-await t.test('ruff', { skip, timeout }, async (t) => {
+await t.test('ruff', { skip }, async (t) => {
   const files = ['--no-cache', '--config', 'pyproject.toml', '.', join(ROOT, 'test', 'python')]
   await run(t, ['ruff', 'check', ...files])
   await run(t, ['ruff', 'format', '--check', ...files])
 })
 
 skip = missing('mypy', 'mypy', '--version')
-await t.test('mypy', { skip, timeout }, async (t) => {
+await t.test('mypy', { skip }, async (t) => {
   await run(t, ['mypy', '--strict'])
 })
 
 skip = noPython || noSetuptools
-await t.test('pip installs a wheel and a Git URL, offline', { skip, timeout }, async (t) => {
+await t.test('pip installs a wheel and a Git URL, offline', { skip }, async (t) => {
   const work = scratch(t)
   // A repository of the working tree, so that uncommitted changes are tested too.
   const repository = join(work, 'repository')

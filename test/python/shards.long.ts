@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { createClient, type Pool, type PoolShard, type ShardOptions } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { startServer } from '../support/process.js'
+import { HANG_MS } from '../support/until.js'
 import { pythonMissing, startPython } from './python.js'
 
 interface MapBody {
@@ -18,7 +19,6 @@ interface MapBody {
 }
 type Query = ShardOptions & { readonly tenant: string }
 
-const STAGE_MS_MAX = 30_000
 const HOUR_MS = 3_600_000
 const POLICY = { shardSize: 3, settleMs: 0, forgetMs: HOUR_MS, sizedTenantsMax: 16, metaBytesMax: 32 }
 /** One to four bytes of UTF-8 per character, a combining mark, a NUL, and code units on both sides of the surrogates. */
@@ -61,9 +61,9 @@ async function compare(t: Test, stage: string, pool: Pool, map: MapBody, tenants
   return shards
 }
 
-t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? false, timeout: 180_000 }, async (t) => {
+t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? false }, async (t) => {
   const server = await startServer(t.testdir())
-  const client = createClient({ endpoints: [server.url] })
+  const client = createClient({ endpoints: [server.url], timeout: HANG_MS })
   t.teardown(async () => {
     await client.close()
     await server.end('SIGKILL')
@@ -79,7 +79,7 @@ t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? fal
     return send('PUT', `/workers/w${i}`, { ...worker, takeover: true, ...fields })
   }
   const stage = async (name: string, reached: (map: MapBody) => boolean, tenants = 4_000): Promise<PoolShard[]> => {
-    for (const endMs = performance.now() + STAGE_MS_MAX; ; await sleep(50)) {
+    for (const endMs = performance.now() + HANG_MS; ; await sleep(50)) {
       const map = (await send('GET', '/map')) as MapBody
       if (performance.now() > endMs) throw new Error(`the pool never had ${name}: ${JSON.stringify(map)}`)
       if (!reached(map)) continue
@@ -87,7 +87,7 @@ t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? fal
       const router = createClient({ endpoints: [server.url] })
       try {
         const pool = router.pool('ingest')
-        await pool.ready({ timeout: STAGE_MS_MAX })
+        await pool.ready({ timeout: HANG_MS })
         if (hasReceived(pool, map)) return await compare(t, name, pool, map, tenants)
       } finally {
         await router.close()
