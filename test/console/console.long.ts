@@ -7,9 +7,8 @@ import t, { type Test } from '#tap'
 import { chromiumMissing } from './browser.js'
 import { ConsoleFixture } from './fixture.js'
 
-type Scenario = (t: Test, fixture: ConsoleFixture) => Promise<void>
+type Scenario = (t: Test, fixture: ConsoleFixture) => Promise<unknown>
 
-const TIMEOUT_MS = 600_000
 const FOLDER = new URL('scenarios/', import.meta.url)
 const only = process.env.ONLY?.split(',')
 const skip = chromiumMissing()
@@ -22,10 +21,10 @@ for (const file of readdirSync(FOLDER).filter((name) => name.endsWith('.js'))) {
 }
 if (scenarios.length === 0) throw new Error(`ONLY=${only} matches no scenario`)
 
-t.test('the console in Chromium', { skip, timeout: TIMEOUT_MS }, async (t) => {
+t.test('the console in Chromium', { skip }, async (t) => {
   const fixture = await ConsoleFixture.start(t)
   for (const [name, run] of scenarios) {
-    await t.test(name, { timeout: TIMEOUT_MS }, async (t) => {
+    await t.test(name, async (t) => {
       try {
         await run(t, fixture)
       } finally {

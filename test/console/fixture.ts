@@ -9,14 +9,15 @@ import { SignJWT } from 'jose'
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS } from '../support/until.js'
 import { accessibilityFindings, launchBrowser, painted, recordFaults } from './browser.js'
 
 export const MEMBERS = ['n1', 'n2', 'n3'] as const
 export const DISPLAY_NAME = 'prod-eu'
 export const DESKTOP = { width: 1280, height: 800 }
 export const PHONE = { width: 390, height: 844 }
-/** How long to wait for a condition. Generous, for a loaded machine. */
-const WAIT_MS = 60_000
+/** A member sheds none of this many concurrent writes from one principal, however far its limit has fallen. */
+export const WRITES_AT_ONCE = 24
 /** A document of the console's origin that runs no script. */
 const PARKING = '/console/icon.svg'
 const CREDENTIAL = 'leasehold.credential'
@@ -66,7 +67,7 @@ export class ConsoleFixture {
     const browser = await launchBrowser()
     t.teardown(() => browser.close())
     const context = await browser.newContext({ viewport: DESKTOP, locale: 'en-US', timezoneId: 'UTC' })
-    context.setDefaultTimeout(WAIT_MS)
+    context.setDefaultTimeout(HANG_MS)
     const fixture = new ConsoleFixture(t, await context.newPage())
     await fixture.cluster.serve(...MEMBERS)
     return fixture
@@ -80,7 +81,7 @@ export class ConsoleFixture {
   /** A client with the admin key. It is closed after each scenario. */
   get client(): Client {
     const endpoints = MEMBERS.map((name) => this.cluster.url(name))
-    this.#client ??= createClient({ endpoints, credential: this.adminKey })
+    this.#client ??= createClient({ endpoints, credential: this.adminKey, timeout: HANG_MS })
     return this.#client
   }
 
@@ -95,7 +96,7 @@ export class ConsoleFixture {
 
   /** Like `http`, but returns the body, retries while the request is rejected unexecuted with 503, and throws on errors. */
   async api<T = Record<string, unknown>>(...request: Parameters<ConsoleFixture['http']>): Promise<T> {
-    for (const deadline = Date.now() + WAIT_MS; ; await sleep(100)) {
+    for (const deadline = Date.now() + HANG_MS; ; await sleep(100)) {
       const response = await this.http(...request)
       const text = await response.text()
       if (response.ok) return JSON.parse(text) as T

@@ -7,12 +7,12 @@ import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { loadConsoleAssets } from '#server/member/console-assets.js'
 import { serve } from '../../support/member.js'
+import { HANG_MS, waitFor } from '../../support/until.js'
 import { painted } from '../browser.js'
 import { type ConsoleFixture, DISPLAY_NAME, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
 const QUIET_MS = 3_500
-const LISTED_WITHIN_MS = 30_000
 
 const banner = (page: Page): Locator => page.getByRole('alert').getByText('may be out of date')
 const signInForm = (page: Page): Locator => page.getByRole('heading', { name: 'Sign in to Leasehold' })
@@ -112,16 +112,15 @@ export async function navigation(t: Test, fixture: ConsoleFixture): Promise<void
   t.equal(await page.evaluate(sent), 0, 'a hidden tab sends nothing')
   await Promise.all([page.waitForResponse('**/v1/cluster'), setHidden(false)])
   // The browser lists a request only some time after its response has arrived.
-  const untilMs = performance.now() + LISTED_WITHIN_MS
-  while ((await page.evaluate(sent)) === 0 && performance.now() < untilMs) await sleep(20)
-  t.not(await page.evaluate(sent), 0, 'and resumes when it is shown')
+  await waitFor('the tab that is shown again has sent a request', () => page.evaluate<number>(sent))
 }
 
 export async function timeZone(t: Test, fixture: ConsoleFixture): Promise<void> {
-  const lease = await fixture.client.acquire('frame/zone', { ttl: '1m' })
+  const lease = await fixture.client.acquire('frame/zone', { ttl: '1h' })
   const browser = (await fixture.open('#/pools')).context().browser()!
   const page = await browser.newPage({ timezoneId: 'Asia/Kolkata' })
   t.teardown(() => page.close())
+  page.setDefaultTimeout(HANG_MS)
   await page.goto(`${fixture.url}/console/#/leases?name=frame%2Fzone`)
   await signIn(page, fixture.adminKey)
   const time = page.locator('table time').first()

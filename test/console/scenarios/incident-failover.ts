@@ -7,27 +7,32 @@ import type { Test } from 'tap'
 import { WallClock } from '../../chaos/wall-clock.js'
 import { scratch } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import { type ConsoleFixture, MEMBERS } from '../fixture.js'
+import { HANG_MS } from '../../support/until.js'
+import { type ConsoleFixture, MEMBERS, WRITES_AT_ONCE } from '../fixture.js'
 import { saveScreenshots } from '../screenshots.js'
 
 const MINUTE_MS = 60_000
-const WORKERS = 100
-const JOBS_PER_WORKER = 15
+const JOBS_PER_WORKER = 60
 
 /** Returns the names of the old and the new leader, and a member's URL. */
 async function stageFailover(t: Test): Promise<{ crashed: string; elected: string; url: string }> {
   const file = join(scratch(t), 'clock')
   const setClocksBack = (minutes: number) => new WallClock(file, -minutes * MINUTE_MS)
   const { nodeFlags, env } = setClocksBack(10)
-  // The long timeout keeps a busy machine from causing a second election.
-  const cluster = new ProcessCluster(t, { nodeFlags, env: () => env, flags: ['--election-timeout', '2s'] })
+  const cluster = new ProcessCluster(t, { nodeFlags, env: () => env })
   const crashed = await cluster.serve(...MEMBERS)
   const survivors = MEMBERS.filter((name) => name !== crashed)
   const endpoints = survivors.map((name) => cluster.url(name))
-  const client = createClient({ endpoints, name: 'scheduler', holder: 'worker-1', timeout: '1m' })
+  const client = createClient({ endpoints, name: 'scheduler', holder: 'worker-1', timeout: HANG_MS })
   t.teardown(() => client.close())
   const expire = async (name: string): Promise<void> => {
-    await client.acquire(name, { ttl: '1s' })
+    // The client library would reject a grant that expires before it arrives.
+    const { status } = await fetch(`${endpoints[0]}/v1/leases/${encodeURIComponent(name)}`, {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ holder: 'worker-1', ttlMs: 1_000 }),
+    })
+    t.equal(status, 200)
     await (await client.acquire(name, { ttl: '1m', wait: '1m', holder: 'worker-2' })).release()
   }
 
@@ -35,7 +40,7 @@ async function stageFailover(t: Test): Promise<{ crashed: string; elected: strin
   // The link to an election starts at its whole second, which must not include that expiry.
   await sleep(1_000)
   await cluster.kill(crashed)
-  const { leader } = await cluster.until(survivors[0]!, ({ leader }) => leader !== null && leader !== crashed)
+  const elected = await cluster.settled(...survivors)
   await expire('billing/leader')
   await cluster.serve(crashed)
 
@@ -44,9 +49,9 @@ async function stageFailover(t: Test): Promise<{ crashed: string; elected: strin
     for (let job = 0; job < JOBS_PER_WORKER; job++)
       await (await client.acquire(`jobs/${worker}-${job}`, { ttl: '5m' })).release()
   }
-  await Promise.all(Array.from({ length: WORKERS }, work))
+  await Promise.all(Array.from({ length: WRITES_AT_ONCE }, work))
   setClocksBack(0)
-  return { crashed, elected: leader!, url: endpoints[0]! }
+  return { crashed, elected, url: endpoints[0]! }
 }
 
 const rows = (page: Page, table: string) => page.getByRole('table', { name: table, exact: true }).locator('tbody tr')

@@ -8,7 +8,8 @@ import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { RawSession } from '#bench/raw/session.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import { type ConsoleFixture, confirmAction } from '../fixture.js'
+import { HANG_MS } from '../../support/until.js'
+import { type ConsoleFixture, confirmAction, WRITES_AT_ONCE } from '../fixture.js'
 import { saveScreenshots } from '../screenshots.js'
 
 const HOUR_MS = 3_600_000
@@ -29,7 +30,7 @@ async function stage(t: Test): Promise<{ url: string; firstWaiter: Promise<unkno
   const cluster = new ProcessCluster(t)
   await cluster.serve('solo')
   const url = cluster.url('solo')
-  const client = createClient({ endpoints: [url], timeout: '1m' })
+  const client = createClient({ endpoints: [url], timeout: HANG_MS })
   const raw = await RawSession.open(url, 'orders')
   t.teardown(() => Promise.all([raw.close(), client.close()]))
   let created = 0
@@ -41,9 +42,9 @@ async function stage(t: Test): Promise<{ url: string; firstWaiter: Promise<unkno
       if (code !== OK) await client.acquire(name, { holder, ttl: HOUR_MS })
     }
   }
-  await Promise.all(Array.from({ length: 48 }, create))
+  await Promise.all(Array.from({ length: WRITES_AT_ONCE }, create))
 
-  const stuck = await client.acquire(STUCK, { holder: HOLDER, ttl: '30s' })
+  const stuck = await client.acquire(STUCK, { holder: HOLDER, ttl: '5m' })
   const renewing = setInterval(() => raw.renew(STUCK, stuck.token, () => {}), 1_000)
   t.teardown(() => clearInterval(renewing))
   const waits: Promise<unknown>[] = []

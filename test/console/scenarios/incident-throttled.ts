@@ -15,6 +15,7 @@ export async function throttledCustomer(t: Test, fixture: ConsoleFixture): Promi
   const { client, cluster } = fixture
   await client.setQuota(QUOTA, { ...perDay(100_000), perKey: true, plans: { trial: perDay(1) } })
   await client.setKeyPlan(QUOTA, VICTIM, 'trial')
+  await cluster.applied()
   await client.admit(QUOTA, VICTIM)
   const others = CUSTOMERS.filter((key) => key !== VICTIM)
   const takeAt = (member: string) =>

@@ -7,10 +7,10 @@ import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { RawSession } from '#bench/raw/session.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
+import { HANG_MS } from '../../support/until.js'
 import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
 
 const HOUR_MS = 3_600_000
-const STALL_MS = 500
 const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script> \u202eשלום'
 
 const at = (name: string): string => `leases/${encodeURIComponent(name)}`
@@ -94,7 +94,7 @@ export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<voi
   await fixture.api('PUT', `quotas/${encodeURIComponent(name)}`, { bandwidths: [{ tokens: 1, perMs: 1_000 }] })
   await post('release', { token: await acquire(fixture, name, 'a') })
   await acquire(fixture, name, 'b', { ttlMs: 300, lockDelayMs: 2_000 })
-  const third = await acquire(fixture, name, 'c', { waitMs: 60_000 })
+  const third = await acquire(fixture, name, 'c', { waitMs: HANG_MS })
   await post('renew', { token: third })
   const { offer } = await enqueue(fixture, name, 'd')
   await post('transfer', { token: third, to: 'd' })
@@ -174,21 +174,21 @@ export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<
   t.equal(await page.getByRole('button', { name: 'Verify' }).count(), 0)
 }
 
-/** Uses its own server, so that the other scenarios keep a short history. */
-export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<void> {
+/** Uses its own server, so that the other scenarios keep a short history. Returns the CPU time of showing the list. */
+export async function leasesAtScale(t: Test, fixture: ConsoleFixture, count = 10_000): Promise<number> {
   const cluster = new ProcessCluster(t)
   await cluster.serve('solo')
   const url = cluster.url('solo')
   const client = createClient({ endpoints: [url] })
   t.teardown(() => client.close())
-  const options = { ttl: HOUR_MS, wait: 120_000 }
+  const options = { ttl: HOUR_MS, wait: HANG_MS }
   const nameOf = (index: number): string => `many/${String(index).padStart(6, '0')}`
   await (await client.acquire('quiet', options)).release()
   const raw = await RawSession.open(url, 'many')
   t.teardown(() => raw.close())
   let created = 0
   const create = async (): Promise<void> => {
-    while (created < 100_000) {
+    while (created < count) {
       const name = nameOf(created++)
       // The client library costs more, so it only repeats what a loaded server rejects.
       const code = await new Promise((resolve) => raw.acquire(name, 'holder', HOUR_MS, resolve))
@@ -214,15 +214,13 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   const startMs = await cpuMs()
   await page.getByLabel('Search by prefix').fill('many/')
   await page.locator('a', { hasText: nameOf(49) }).waitFor()
-  // All tasks together, in CPU time, so that a loaded machine does not count.
   const usedMs = Math.round((await cpuMs()) - startMs)
-  t.ok(usedMs < STALL_MS, `showing 100,000 leases takes ${usedMs} ms of the main thread`)
   await session.detach()
   await page.locator('button', { hasText: 'Next page' }).click()
   await page.locator('a', { hasText: nameOf(99) }).waitFor()
   t.ok((await elements()) < 1_000, 'the page holds only one page of leases')
-  await page.getByLabel('Search by prefix').fill(nameOf(99_999))
-  await page.locator('td a', { hasText: nameOf(99_999) }).waitFor()
+  await page.getByLabel('Search by prefix').fill(nameOf(count - 1))
+  await page.locator('td a', { hasText: nameOf(count - 1) }).waitFor()
   const lists = new Set(requests.filter((each) => each.includes('/v1/leases')))
   t.ok(lists.size === 3 && [...lists].every((each) => each.endsWith('limit=50')), 'it requests only what it shows')
 
@@ -241,4 +239,5 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   t.equal(await page.locator('.timeline-row').count(), 50, 'each of 50 holders has a row')
   t.equal(await page.locator('.span.span-held').count(), 50)
   t.ok((await elements()) < 10_000, `2,050 grants take ${await elements()} elements`)
+  return usedMs
 }

@@ -68,7 +68,7 @@ export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<vo
 
 export async function onEtcd(t: Test, fixture: ConsoleFixture): Promise<void> {
   const skip = etcdMissing()
-  await t.test('an outage of etcd is named', { skip, timeout: 300_000 }, async (t) => {
+  await t.test('an outage of etcd is named', { skip }, async (t) => {
     const etcd = await EtcdCluster.start({ nodes: 1 })
     t.teardown(() => etcd.close())
     const members = new ProcessCluster(t, { etcd: etcd.endpoints })

@@ -2,11 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow, WRITES_AT_ONCE } from '../fixture.js'
 
 const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום'.padEnd(249, 'x')
 const SHOWN = HOSTILE.replace('\u202e', '\\u202e')
-const BATCH = 250
 
 const card = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
 const tile = (page: Page, id: string): Locator => page.locator(`[data-worker="${id}"]`)
@@ -29,8 +28,8 @@ async function createPool(
     const options = { zone: `zone-${'abc'[index % 3]}`, ttl: 600_000, ...meta }
     tokens[index] = (await fixture.client.pool(name).join(`w${index}`, options)).token
   }
-  for (let from = 0; from < count; from += BATCH)
-    await Promise.all(Array.from({ length: Math.min(BATCH, count - from) }, (_, at) => join(from + at)))
+  for (let from = 0; from < count; from += WRITES_AT_ONCE)
+    await Promise.all(Array.from({ length: Math.min(WRITES_AT_ONCE, count - from) }, (_, at) => join(from + at)))
   while ((await fixture.api<{ workers: { up: number } }>('GET', url)).workers.up < count) await sleep(50)
   return (index) => fixture.api('DELETE', `${url}/workers/w${index}?token=${tokens[index]}&keepPlace=true`)
 }

@@ -72,6 +72,7 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   const { client } = fixture
   await client.setQuota('qk/api', { ...perDay(10), perKey: true, plans: { pro: perDay(1_000_000) } })
   await client.setKeyPlan('qk/api', 'paying', 'pro')
+  await fixture.cluster.applied()
   const page = await fixture.open('#/quotas?name=qk%2Fapi')
   await page.getByText('No recent takes').waitFor()
   for (const key of [HOSTILE, LONGEST, 'paying']) await client.admit('qk/api', key, 10)
@@ -124,6 +125,7 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
 export async function planNamedByTakes(t: Test, fixture: ConsoleFixture): Promise<void> {
   const plans = { trial: perDay(2), pro: perDay(900) }
   await fixture.client.setQuota('qn/api', { ...perDay(50), perKey: true, plans })
+  await fixture.cluster.applied()
   for (let at = 0; at < 3; at++) await fixture.http('POST', 'quotas/qn%2Fapi/take', { key: 'tiny', plan: 'trial' })
   const page = await fixture.open('#/quotas?name=qn%2Fapi&key=tiny')
   await row(page, 'Most denied keys', 'tiny').getByText('2/day trial, named by its last denied take').waitFor()
@@ -145,7 +147,7 @@ export async function planNamedByTakes(t: Test, fixture: ConsoleFixture): Promis
 export async function countsAfterRestart(t: Test, fixture: ConsoleFixture): Promise<void> {
   const { client, cluster } = fixture
   await client.setQuota('qr/api', { ...perDay(1), perKey: true })
-  await fetch(`${cluster.url('n3')}/v1/quotas/qr%2Fapi`, { headers: cluster.headers })
+  await cluster.applied()
   await cluster.kill('n3')
   cluster.start('n3')
   await cluster.settled(...MEMBERS)
@@ -164,21 +166,24 @@ export async function countsAfterRestart(t: Test, fixture: ConsoleFixture): Prom
 
 export async function allowances(t: Test, fixture: ConsoleFixture): Promise<void> {
   const { client } = fixture
-  const pro = { bandwidths: ['600/day'], allowances: ['100000/month'] } as const
+  const pro = { bandwidths: ['60/day'], allowances: ['100000/month'] } as const
   await client.setQuota('qa/api', {
     perKey: true,
     allowances: ['1000/month'],
     timeZone: 'Europe/Berlin',
     plans: { pro },
   })
+  // The key's month must not end during the test.
+  await client.setKeyAnchor('qa/api', 'paying', new Date(Date.now() + 14 * 86_400_000).getUTCDate())
   await client.setKeyPlan('qa/api', 'paying', 'pro')
+  await fixture.cluster.applied()
   for (const key of ['free', 'paying']) await client.admit('qa/api', key, 5)
   const page = await fixture.open('#/quotas?prefix=qa/')
   await row(page, 'Quotas', 'qa/api').waitFor()
   t.match(await row(page, 'Quotas', 'qa/api').innerText(), /1,000 per calendar month\s+Up to 1,000 per key/)
   await page.evaluate('location.hash = "#/quotas?name=qa%2Fapi&key=paying"')
   await card(page, 'Look up a key').getByText('99,995 of 100,000').waitFor()
-  t.match(await card(page, 'Look up a key').innerText(), /595 of 600\s+· 5 used, full in .*5 used, resets in .* UTC/s)
+  t.match(await card(page, 'Look up a key').innerText(), /55 of 60\s+· 5 used, full in .*5 used, resets in .* UTC/s)
   await row(page, 'Busiest keys', 'free').getByText('None').waitFor()
-  t.match(await card(page, 'Plans').innerText(), /Europe\/Berlin.*No limit.*600\/day, 100,000 per calendar month/s)
+  t.match(await card(page, 'Plans').innerText(), /Europe\/Berlin.*No limit.*60\/day, 100,000 per calendar month/s)
 }
