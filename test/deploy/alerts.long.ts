@@ -156,7 +156,7 @@ t.test('every alert has a case', async (t) => {
   t.same(Object.keys(CASES).sort(), alerts.sort())
 })
 
-t.test('promtool accepts the rules and their tests', { skip, timeout: 180_000 }, async (t) => {
+t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
   const checked = await runProgram(['promtool', 'check', 'rules', '--lint-fatal', RULES])
   t.equal(checked.code, 0, `check rules: ${checked.stdout.trim().split('\n').at(-1)}${checked.stderr}`)
   const tests = Object.entries(CASES).map(([alert, series]) => testGroup(alert, series))

@@ -127,7 +127,7 @@ for (const { release, values } of SHAPES)
     }
   })
 
-t.test('invalid values are rejected with their cause', { skip, timeout: 180_000 }, async (t) => {
+t.test('invalid values are rejected with their cause', { skip }, async (t) => {
   for (const [values, cause] of INVALID)
     await t.rejects(render({ ...REQUIRED_VALUES, ...values }), cause, JSON.stringify(values))
 })

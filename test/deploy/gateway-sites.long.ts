@@ -12,7 +12,9 @@ import t, { type Test } from '#tap'
 import { chromiumMissing, launchBrowser } from '../console/browser.js'
 import { type Received, send } from '../gateway/send.js'
 import { listenOnFreePort } from '../support/listen.js'
-import { GATEWAYS, type GatewayName, PATIENT, startGateway, type Upstreams } from './gateway.js'
+import { loopbackMissing } from '../support/loopback.js'
+import { HANG_MS } from '../support/until.js'
+import { GATEWAYS, type GatewayName, startGateway, type Upstreams } from './gateway.js'
 import { BALANCER, SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 
@@ -76,8 +78,8 @@ const sites = (deadPort: number): Record<GatewayName, Record<string, string>> =>
       }
       header /api/cors/* Access-Control-Allow-Origin *
       route /api/both/* {
-        import check /v1/check/api/by-address?by=address&whenUnavailable=allow&timeoutMs=10000
-        import check /v1/check/api/by-key?header=x-api-key&whenUnavailable=deny&timeoutMs=10000
+        import check /v1/check/api/by-address?by=address&whenUnavailable=allow
+        import check /v1/check/api/by-key?header=x-api-key&whenUnavailable=deny
         import backend
       }
       route /api/* {`,
@@ -284,9 +286,14 @@ const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
 
 /** Starts a gateway for each rule of a site that could capture a check. */
 async function checkOwnRules(t: Test, upstreams: Upstreams, files: Record<string, string>): Promise<void> {
-  const variant = (name: GatewayName, title: string, edits: object, run: (t: Test, port: number) => Promise<void>) =>
+  const variant = (
+    name: GatewayName,
+    title: string,
+    edits: Record<string, string>,
+    run: (t: Test, port: number) => Promise<void>,
+  ) =>
     t.test(`${name}: a site with ${title}`, { skip: installed.includes(name) ? false : `needs ${name}` }, async (t) =>
-      run(t, await startGateway(t, name, upstreams, { edits: { ...PATIENT[name], ...edits }, files })),
+      run(t, await startGateway(t, name, upstreams, { edits, files })),
     )
   for (const [title, setting] of Object.entries(NGINX_SETTINGS)) {
     const locations = `${setting}
@@ -304,7 +311,8 @@ async function checkOwnRules(t: Test, upstreams: Upstreams, files: Record<string
   })
 }
 
-t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
+const skip = installed.length > 0 ? await loopbackMissing() : 'needs a gateway'
+t.test('sites', { skip }, async (t) => {
   const { cluster, memberPorts, cli } = await startCluster(t, 'n1')
   const setQuota = async (name: string) =>
     t.equal((await cli('quota', 'set', name, '--per-key', '--rate', '2/day')).code, 0)
@@ -314,18 +322,17 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
   const [deadPort] = await freePorts(1)
   const ports = new Map<GatewayName, number>()
   for (const name of installed) {
-    const edits = { ...PATIENT[name], ...sites(deadPort!)[name] }
+    const edits = sites(deadPort!)[name]
     ports.set(name, await startGateway(t, name, upstreams, { edits, files }))
   }
   const each = async (
     title: string,
     run: (t: Test, name: GatewayName, port: number) => Promise<void>,
-    skip: string | false = false,
+    missing: string | false = false,
   ) => {
     for (const name of GATEWAYS) {
-      const missing = programsMissing(name) || skip
-      const options = { skip: missing === false ? false : missing, timeout: 120_000 }
-      await t.test(`${name}: ${title}`, options, (t) => run(t, name, ports.get(name)!))
+      const skip = programsMissing(name) || missing
+      await t.test(`${name}: ${title}`, { skip }, (t) => run(t, name, ports.get(name)!))
     }
   }
 
@@ -338,7 +345,6 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
     { skip: ports.has('nginx') ? false : 'needs nginx' },
     async (t) => {
       const edits = {
-        ...PATIENT.nginx,
         'default @unauthorized': 'default /sign-in',
         'location /api/ {': `satisfy any; auth_basic staff; auth_basic_user_file passwords;
         location = /sign-in { return 200 "own page"; }
@@ -366,7 +372,7 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
     'a browser on another origin reads a 429',
     async (t, _, port) => {
       const page = await browser!.newPage()
-      await page.goto(`http://127.0.0.1:${upstreams.backendPort}/`)
+      await page.goto(`http://127.0.0.1:${upstreams.backendPort}/`, { timeout: HANG_MS })
       t.equal((await cli('quota', 'delete', 'api/by-address')).code, 0)
       await setQuota('api/by-address')
       for (const path of ['/api/', '/']) {

@@ -16,13 +16,9 @@ export type GatewayName = (typeof GATEWAYS)[number]
 const FILES = { nginx: ['nginx.conf'], traefik: ['traefik.yaml', 'traefik-routes.yaml'], caddy: ['Caddyfile'] }
 const ARGS = { nginx: ['-g', 'daemon off;', '-c'], traefik: ['--configFile'], caddy: ['run', '--config'] }
 
-const PATIENT_CHECKS = { 'x-api-key&': 'x-api-key&timeoutMs=10000&', 'by=address&': 'by=address&timeoutMs=10000&' }
-/** Edits that lengthen the timeouts, so that a stall of a loaded machine does not look like an outage. */
-export const PATIENT = {
-  nginx: { ...PATIENT_CHECKS, 'proxy_read_timeout 1s': 'proxy_read_timeout 15s' },
-  traefik: { ...PATIENT_CHECKS, 'HeaderTimeout: 1s': 'HeaderTimeout: 15s', 'timeout: 900ms': 'timeout: 15s' },
-  caddy: { ...PATIENT_CHECKS, 'header_timeout 1s': 'header_timeout 15s', 'health_timeout 1s': 'health_timeout 15s' },
-}
+/** Lengthens a configuration's timeouts, so that a stall of a busy machine does not look like an outage. */
+const patient = (text: string): string =>
+  text.replaceAll(/(?<=timeout:? )(?:1s|900ms)/gi, '60s').replaceAll('&whenUnavailable=', '&timeoutMs=10000$&')
 
 export interface Upstreams {
   readonly memberPorts: readonly number[]
@@ -37,6 +33,8 @@ interface Variant {
   readonly files?: Readonly<Record<string, string>>
   /** Runs the files that 0.3.0 shipped. */
   readonly released?: boolean
+  /** Keeps the short timeouts of the files. */
+  readonly shippedTimeouts?: boolean
 }
 
 /** Resolves with the gateway's port once it has loaded its routes. It stops when the test ends. */
@@ -44,7 +42,7 @@ export async function startGateway(
   t: Test,
   name: GatewayName,
   upstreams: Upstreams,
-  { edits = {}, files = {}, released = false }: Variant = {},
+  { edits = {}, files = {}, released = false, shippedTimeouts = false }: Variant = {},
 ): Promise<number> {
   const { memberPorts, backendPort, secret } = upstreams
   const folder = scratch(t)
@@ -72,7 +70,8 @@ export async function startGateway(
     if (at === -1) throw new Error(`the configuration of ${name} does not contain ${from}`)
     texts[at] = texts[at]!.replace(from, () => to)
   }
-  for (const [at, file] of FILES[name].entries()) writeFileSync(join(folder, file), texts[at]!)
+  for (const [at, file] of FILES[name].entries())
+    writeFileSync(join(folder, file), shippedTimeouts ? texts[at]! : patient(texts[at]!))
   for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text)
   writeFileSync(join(folder, 'secret.conf'), `proxy_set_header Leasehold-Gateway-Secret "${secret}";`)
   const env = { PATH: process.env.PATH, HOME: folder, GATEWAY_SECRET: secret }

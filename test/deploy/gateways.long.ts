@@ -6,7 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import t, { containing, type Test } from '#tap'
 import { type Received, send } from '../gateway/send.js'
 import { listenOnFreePort } from '../support/listen.js'
-import { GATEWAYS, type GatewayName, PATIENT, startGateway } from './gateway.js'
+import { loopbackMissing } from '../support/loopback.js'
+import { waitFor } from '../support/until.js'
+import { GATEWAYS, type GatewayName, startGateway } from './gateway.js'
 import { SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
@@ -31,17 +33,16 @@ const newUser = () => ({ key: `key-${++users}`, localAddress: `127.0.${1 + (user
  * Sends four requests as a new user. On a loaded machine a check can time out, so a user with an undecided check is
  * replaced. `undecided` must be false for every response that a wrong limit could cause.
  */
-async function fourRequests(
+function fourRequests(
   request: (user: ReturnType<typeof newUser>, at: number) => Promise<Received>,
   undecided = ({ status }: Received) => status > 500,
 ): Promise<Received[]> {
-  for (;;) {
+  return waitFor('four checks in a row are decided', async () => {
     const user = newUser()
     const responses: Received[] = []
     for (let at = 0; at < 4; at++) responses.push(await request(user, at))
-    if (!responses.some(undecided)) return responses
-    await sleep(50)
-  }
+    return !responses.some(undecided) && responses
+  })
 }
 
 const statuses = (responses: readonly Received[]) => responses.map(({ status }) => status)
@@ -108,19 +109,17 @@ async function checkOutage(t: Test, port: number, closedStatuses: readonly numbe
   }
 }
 
-/** A follower applies a change slightly after it is acknowledged, so this waits with a linearizable read at each. */
 async function setQuota(t: Test, { cluster, cli }: Started, quota: string, ...flags: string[]): Promise<void> {
   t.match(await cli('quota', 'set', quota, ...LIMIT, ...flags), { code: 0 })
-  const path = `/v1/quotas/${encodeURIComponent(quota)}`
-  for (const member of NAMES)
-    await eventually(async () => (await send(Number(new URL(cluster.url(member)).port), path)).status === 200)
+  await cluster.applied()
 }
 
 const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
 for (const name of GATEWAYS)
   t.test(`${name} is installed`, { skip: installed.includes(name) ? false : programsMissing(name) }, async () => {})
 
-t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
+const skip = installed.length > 0 ? await loopbackMissing() : 'needs a gateway'
+t.test('gateways', { skip }, async (t) => {
   const started = await startCluster(t, ...NAMES)
   const { cluster, memberPorts } = started
   const get = (member: string, path: string) => send(Number(new URL(cluster.url(member)).port), path)
@@ -128,7 +127,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   const ports = new Map<GatewayName, number>()
   for (const name of installed) ports.set(name, await startGateway(t, name, upstreams))
   const each = async (title: string, run: (t: Test, name: GatewayName, port: number) => Promise<void>) => {
-    for (const [name, port] of ports) await t.test(`${name}: ${title}`, { timeout: 120_000 }, (t) => run(t, name, port))
+    for (const [name, port] of ports) await t.test(`${name}: ${title}`, (t) => run(t, name, port))
   }
   const failedOpen = async () => {
     const pages = await Promise.all(NAMES.map((member) => get(member, '/metrics')))
@@ -160,11 +159,11 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   )
   await setQuota(t, started, 'api/by-key', '--allowance', '1000/month')
   await each('the headers of every limit are passed on', checkHeaders)
-  await t.test('a rolling restart fails no request', { timeout: 300_000 }, async (t) => {
+  await t.test('a rolling restart fails no request', async (t) => {
     const targets: [string, number][] = []
     for (const name of installed)
       for (const released of [false, true]) {
-        const port = await startGateway(t, name, upstreams, { released, edits: PATIENT[name] })
+        const port = await startGateway(t, name, upstreams, { released })
         targets.push([released ? `${name} of 0.3.0` : name, port])
       }
     const failures: string[] = []
@@ -193,9 +192,11 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
 
   // A check that is retried while it is in the log would hold two tokens for a moment.
   await setQuota(t, started, 'api/by-key')
-  const { leader } = await cluster.body('n1')
+  const unedited = new Map<GatewayName, number>()
+  for (const name of installed) unedited.set(name, await startGateway(t, name, upstreams, { shippedTimeouts: true }))
+  const leader = await cluster.settled(...NAMES)
   const [second, third] = NAMES.filter((member) => member !== leader)
-  await cluster.kill(leader!)
+  await cluster.kill(leader)
   await each('the leader was killed', async (t, _, port) => {
     // A 502 would mean that the gateway did not try another member.
     const undecided = ({ status }: Received) => status === 503
@@ -212,5 +213,5 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   // Concurrent requests share Traefik's rotation, so all attempts of one can go to dead members.
   await each('no quorum', (t, name, port) => checkOutage(t, port, name === 'traefik' ? [502, 503] : [503]))
   await cluster.kill(third!)
-  await each('no member', (t, name, port) => checkOutage(t, port, [name === 'traefik' ? 502 : 503]))
+  await each('no member', (t, name) => checkOutage(t, unedited.get(name)!, [name === 'traefik' ? 502 : 503]))
 })

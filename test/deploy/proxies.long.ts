@@ -14,7 +14,8 @@ import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { inProcess, type Started, scratch, startLeasehold } from '../support/process.js'
-import { until } from '../support/until.js'
+import { STABLE_LEADER } from '../support/process-cluster.js'
+import { HANG_MS, until, waitFor } from '../support/until.js'
 import { programsMissing } from './programs.js'
 import { type ProxyName, type RunningProxy, SHARED_NAME, startProxy } from './proxy.js'
 import { eventually, shippedFile } from './shipped-file.js'
@@ -27,11 +28,15 @@ const files = new CertificateFiles(t)
 const certificate = files.write('search', ca.issue('search'), [ca])
 const options = (...names: ProxyName[]) => {
   const skip = programsMissing(...names)
-  return { skip, timeout: 300_000 }
+  return { skip }
 }
 const statusOf = async (response: Promise<IncomingMessage>) => (await response).resume().statusCode
 const cli = (url: string, ...args: string[]) =>
-  inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca, LEASEHOLD_CREDENTIAL: KEY })
+  inProcess([...args, '--timeout', '1m'], {
+    LEASEHOLD_URL: url,
+    LEASEHOLD_CA: certificate.ca,
+    LEASEHOLD_CREDENTIAL: KEY,
+  })
 
 async function secureCluster(t: Test) {
   const folder = scratch(t)
@@ -43,6 +48,7 @@ async function secureCluster(t: Test) {
     const own = files.write(name, ca.issue(name, { names: [name, SHARED_NAME] }), [ca])
     const tls = Object.entries(own).flatMap(([kind, path]) => [`--tls-${kind}`, path, `--peer-tls-${kind}`, path])
     members[at] = startLeasehold(['serve', '--name', name, '--data', join(folder, name), ...tls], {
+      ...STABLE_LEADER,
       LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
       LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
       LEASEHOLD_ACCESS_INIT_FILE: join(folder, 'admin.key'),
@@ -96,9 +102,9 @@ async function checkCommands(t: Test, name: ProxyName, { url }: RunningProxy): P
 
 /** Keeps renewing a lease through the proxy. The returned function stops, and checks that it is still held. */
 async function holdLease(t: Test, name: ProxyName, { url }: RunningProxy): Promise<() => Promise<void>> {
-  const client = createClient({ endpoints: [url], credential: KEY, tls: { ca: certificate.ca } })
+  const client = createClient({ endpoints: [url], credential: KEY, tls: { ca: certificate.ca }, timeout: HANG_MS })
   t.teardown(() => client.close())
-  const lease = await client.acquire(name, { ttl: '10s' })
+  const lease = await client.acquire(name, { ttl: '10m' })
   let isHolding = true
   const failure = (async () => {
     for (; isHolding; await sleep(100)) await lease.renew()
@@ -130,7 +136,7 @@ t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
   for (const name of NAMES) {
     const proxy = await startProxy(t, name, ca, cluster.ports)
     proxies.set(name, proxy)
-    await t.test(name, { timeout: 300_000 }, async (t) => {
+    await t.test(name, async (t) => {
       await checkHttp(t, name, proxy)
       await checkCommands(t, name, proxy)
     })
@@ -149,9 +155,10 @@ t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
   }
   for (const check of checks) await check()
 
+  const { output } = proxies.get('haproxy')!
+  const logged = output().length
   await Promise.all([1, 2].map((at) => cluster.stop(at, 'SIGKILL')))
-  // HAProxy needs three failed checks to see that no member is ready.
-  await sleep(4_500)
+  await waitFor('HAProxy finds no member ready', () => output().includes('has no server available', logged))
   for (const [name, { send }] of proxies) {
     await eventually(async () => (await statusOf(send('GET', '/v1/cluster', AUTH))) === 200)
     t.pass(`${name} serves the status without a quorum`)

@@ -1,4 +1,4 @@
-/** Runs the shipped nginx and HAProxy configurations, with only their addresses and paths replaced. */
+/** Runs the shipped nginx and HAProxy configurations, with their addresses and paths replaced, and longer timeouts. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -19,6 +19,7 @@ export const SHARED_NAME = 'leasehold.example.com'
 
 export interface RunningProxy {
   readonly url: string
+  output(): string
   /** Sends a request on a new connection. Resolves once the response's headers arrive. */
   send(method: string, path: string, headers?: Record<string, string>, body?: object): Promise<IncomingMessage>
 }
@@ -40,16 +41,19 @@ export async function startProxy(
     '/etc/leasehold': folder,
     '/var/log/nginx': folder,
     '/run/': `${folder}/`,
+    'proxy_connect_timeout 1s': 'proxy_connect_timeout 60s',
+    'timeout connect 1s': 'timeout connect 60s\n  timeout check 60s',
     'http {': `http { ${nginxTempPaths(folder)}`,
   })
   const files = { config, 'ca.crt': ca.cert, 'proxy.crt': cert, 'proxy.key': key }
   for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text)
   const args = name === 'nginx' ? ['-g', 'daemon off;', '-c'] : ['-db', '-f']
-  const child = spawn(name, [...args, join(folder, 'config')], { stdio: ['ignore', 'ignore', 'pipe'] })
-  let errors = ''
-  child.stderr.on('data', (data) => {
-    errors += data
-  })
+  const child = spawn(name, [...args, join(folder, 'config')], { stdio: ['ignore', 'pipe', 'pipe'] })
+  let output = ''
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (data) => {
+      output += data
+    })
   const closed = once(child, 'close')
   t.teardown(async () => {
     child.kill('SIGTERM')
@@ -64,6 +68,6 @@ export async function startProxy(
         .end(JSON.stringify(body))
     })
   await eventually(async () => child.exitCode !== null || Boolean((await send('GET', '/healthz')).resume()))
-  if (child.exitCode !== null) throw new Error(`${name} did not start: ${errors}`)
-  return { url, send }
+  if (child.exitCode !== null) throw new Error(`${name} did not start: ${output}`)
+  return { url, send, output: () => output }
 }

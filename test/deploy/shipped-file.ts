@@ -1,6 +1,6 @@
 /** Reads the files in `deploy/`, with their example addresses and paths replaced by a test's own. */
 import { readFileSync } from 'node:fs'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { waitFor } from '../support/until.js'
 
 /** Throws if an example host is left, so that no test can connect to one. */
 export function shippedFile(name: string, replacements: Readonly<Record<string, string>> = {}): string {
@@ -11,7 +11,7 @@ export function shippedFile(name: string, replacements: Readonly<Record<string, 
   return text
 }
 
-/** Polls until the condition holds; a rejection counts as false. Relies on the test's timeout. */
+/** Polls until the condition holds; a rejection counts as false. Throws after HANG_MS. */
 export async function eventually(holds: () => Promise<boolean>): Promise<void> {
-  while (!(await holds().catch(() => false))) await sleep(50, undefined, { ref: false })
+  await waitFor(String(holds), () => holds().catch(() => false))
 }

@@ -9,6 +9,7 @@ import { connectionLimits } from '#server/member/connection-limit.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { containing, type Test } from '#tap'
 import { inProcess, MAIN, scratch } from '../support/process.js'
+import { STABLE_LEADER } from '../support/process-cluster.js'
 import { until } from '../support/until.js'
 import { outputOf, programsMissing, runProgram } from './programs.js'
 import { eventually, shippedFile } from './shipped-file.js'
@@ -19,7 +20,7 @@ const BACKUP = 'leasehold-backup.service'
 const ADMIN_KEY = 'a'.repeat(64)
 const needs = (...programs: string[]) => {
   const skip = programsMissing(...programs)
-  return { skip, timeout: 400_000 }
+  return { skip }
 }
 
 /** A folder with `node` and `leasehold`, as a global install has them. */
@@ -101,7 +102,7 @@ t.test('three hosts', needs('systemd-analyze', 'systemd-notify', 'python3', 'str
   const start = async (at: number, wrapper: readonly string[] = []) => {
     const socket = join(hosts[at]!.etc, `notify-${starts++}`)
     const received = await notificationSocket(t, socket)
-    const member = startUnit(t, hosts[at]!.unit(MEMBER, { NOTIFY_SOCKET: socket }), wrapper)
+    const member = startUnit(t, hosts[at]!.unit(MEMBER, { ...STABLE_LEADER, NOTIFY_SOCKET: socket }), wrapper)
     const saw = (text: string) => until(() => received.some((line) => line.includes(text)))
     return { ...member, received, saw }
   }
@@ -179,6 +180,7 @@ t.test('a server runs even if it cannot notify', needs('systemd-notify', 'python
   t.notMatch(plain.output(), /systemd/, 'without NOTIFY_SOCKET, it does not try')
 
   const missing = await serve({ PATH: bin, NOTIFY_SOCKET: socket })
+  await until(() => missing.output().includes('systemd-notify'))
   t.equal(await missing.stop('SIGTERM'), 0)
   t.equal(missing.output().match(/systemd-notify is not on PATH/g)?.length, 1, 'a missing notifier is logged once')
 
