@@ -26,10 +26,9 @@ const withoutCarryOver = (output: string) =>
     .replaceAll(/^admitted \d/gm, 'admitted <n>')
     .replaceAll(/ (?:admitted|denied)$/gm, ' <decision>')
 
-t.setTimeout(600_000)
 for (const pages of [PAGES, PAGES.toReversed()]) {
-  t.test(`each program runs twice: ${pages.join(', then ')}`, { timeout: 300_000 }, async (t) => {
-    const { folder, env, withPorts } = await createWorkspace()
+  t.test(`each program runs twice: ${pages.join(', then ')}`, async (t) => {
+    const { folder, env, adapt } = await createWorkspace()
     t.teardown(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     const server = await startServer('leasehold serve', folder, env)
     t.teardown(() => kill(server))
@@ -39,7 +38,7 @@ for (const pages of [PAGES, PAGES.toReversed()]) {
     const programs = pages.flatMap(programsOf)
     t.equal(programs.length, 4)
     for (const { name, source, output } of programs) {
-      writeFileSync(join(folder, name), withPorts(source))
+      writeFileSync(join(folder, name), adapt(source))
       for (const run of ['first', 'second']) {
         const result = await terminal.run(`node ${name}`)
         const expected = { code: 0, output: withoutCarryOver(output) }

@@ -2,9 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-
-/** Far longer than any block takes on a busy machine, and shorter than the timeout of a whole section. */
-const BLOCK_MS_MAX = 60_000
+import { HANG_MS } from '../support/until.js'
 
 export class Terminal {
   readonly #shell: ChildProcess
@@ -27,7 +25,7 @@ export class Terminal {
   }
 
   /** Runs a block, and resolves with its output and the exit code of its last command. Throws on timeout. */
-  async run(block: string, msMax = BLOCK_MS_MAX): Promise<{ output: string; code: number }> {
+  async run(block: string, msMax = HANG_MS): Promise<{ output: string; code: number }> {
     const mark = randomUUID()
     this.#shell.stdin!.write(`${block}\necho "${mark} $?"\n`)
     const end = new RegExp(`${mark} (\\d+)\n`)

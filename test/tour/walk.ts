@@ -1,4 +1,4 @@
-/** Runs the examples of a page as a reader would, in a scratch folder. Only the ports are changed. See steps.ts. */
+/** Runs the examples of a page as a reader would, in a scratch folder. Only ports and timing are changed. See steps.ts. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -7,16 +7,28 @@ import { join } from 'node:path'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
+import { shiftToEndOfMonth, WallClock } from '../chaos/wall-clock.js'
+import { STABLE_LEADER } from '../support/process-cluster.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 import { normalize } from './blocks.js'
 import { ROOT, stepsOfPage } from './pages.js'
 import type { Step } from './steps.js'
 import { Terminal } from './terminal.js'
 
-const SERVING_MS_MAX = 120_000
-const EXIT_MS_MAX = 120_000
-
 /** The ports that examples use: the default port, and the following ones for more members. */
 const PORTS = Array.from({ length: 12 }, (_, at) => 7_420 + at)
+/** The examples' short timeouts and refills, which a busy machine could reach, and what replaces them. */
+const PATIENT = [
+  [/\b(wait|attemptTimeout): '\ds'/g, "$1: '1m'"],
+  [/\b2\/m\b/g, '2/h'],
+  [/\?header=x-api-key/g, '$&&timeoutMs=10000'],
+  // These two must also pass, so the test waits for them.
+  [/ttl: '2s'/g, "ttl: '5s'"],
+  [/'retry-after': '1'/g, "'retry-after': '5'"],
+] as const
+/** A preload, because `leasehold dev` passes no LEASEHOLD_ variable on to its members. */
+const SET_STABLE_LEADER = `data:text/javascript,Object.assign(process.env,${encodeURI(JSON.stringify(STABLE_LEADER))})`
+const HALF_MONTH_MS = 14.5 * 86_400_000
 
 interface Running {
   readonly process: ChildProcess
@@ -27,7 +39,7 @@ const ended = ({ process: { exitCode, signalCode } }: Running): boolean => exitC
 
 /** Waits for the shell of a server that an example has killed. */
 async function exitOf(running: Running): Promise<void> {
-  await once(running.process, 'exit', { signal: AbortSignal.timeout(EXIT_MS_MAX) }).catch((cause: unknown) => {
+  await once(running.process, 'exit', { signal: AbortSignal.timeout(HANG_MS) }).catch((cause: unknown) => {
     throw new Error(`the server that was killed still runs: ${running.output()}`, { cause })
   })
 }
@@ -52,7 +64,7 @@ export async function startServer(text: string, cwd: string, env: NodeJS.Process
     server.stdout.setEncoding('utf8').on('data', take)
     server.stderr.setEncoding('utf8').on('data', take)
     server.once('close', () => reject(new Error(`"${text}" ended: ${output}`)))
-    setTimeout(() => reject(new Error(`"${text}" does not serve: ${output}`)), SERVING_MS_MAX).unref()
+    setTimeout(() => reject(new Error(`"${text}" does not serve: ${output}`)), HANG_MS).unref()
   })
   const running = { process: server, output: () => output }
   await serving.catch(async (error: Error) => {
@@ -72,11 +84,10 @@ function missingProgram(steps: readonly Step[]): string | false {
 
 /** Registers one test for each page that has examples. */
 export function walkAll(pages: readonly string[]): void {
-  t.setTimeout(900_000)
   for (const page of pages) {
     const steps = stepsOfPage(page)
     if (steps.length === 0) continue
-    const options = { skip: missingProgram(steps), timeout: 300_000 }
+    const options = { skip: missingProgram(steps) }
     t.test(`the examples in ${page} work`, options, (t) => walk(t, page, steps))
   }
 }
@@ -84,7 +95,8 @@ export function walkAll(pages: readonly string[]): void {
 interface Workspace {
   readonly folder: string
   readonly env: NodeJS.ProcessEnv
-  withPorts(text: string): string
+  /** Gives an example the ports of this workspace, and the durations of PATIENT. */
+  adapt(text: string): string
 }
 
 /** A folder that behaves like a built clone, with its own ports. */
@@ -104,19 +116,26 @@ export async function createWorkspace(): Promise<Workspace> {
       'leasehold dev',
       `leasehold dev --port ${port}`,
     )
+  const adapt = (text: string) => PATIENT.reduce((all, [from, to]) => all.replaceAll(from, to), withPorts(text))
   const env = {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(LEASEHOLD_|npm_|TAP)/.test(name))),
     PATH: `${join(folder, 'node_modules', '.bin')}:${process.env.PATH}`,
     LEASEHOLD_LISTEN: `127.0.0.1:${port}`,
     LEASEHOLD_URL: `http://127.0.0.1:${port}`,
+    NODE_OPTIONS: `--import ${SET_STABLE_LEADER}`,
     USER: 'you',
   }
-  return { folder, env, withPorts }
+  return { folder, env, adapt }
 }
 
 async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void> {
-  const { folder, env, withPorts } = await createWorkspace()
+  const { folder, env, adapt } = await createWorkspace()
   t.teardown(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+  if (steps.some(({ text }) => text.includes('/month'))) {
+    // No month may end while an example counts its usage.
+    const clock = new WallClock(join(folder, 'clock'), shiftToEndOfMonth(HALF_MONTH_MS))
+    Object.assign(env, clock.env, { NODE_OPTIONS: [env.NODE_OPTIONS, ...clock.nodeFlags].join(' ') })
+  }
   const terminal = new Terminal(folder, env)
   t.teardown(() => terminal.close())
   const startsServer = steps.some(({ kind, text }) => kind === 'serve' || /\bleasehold (?:serve|dev)\b/.test(text))
@@ -124,11 +143,12 @@ async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void
   t.teardown(async () => {
     if (server !== null) await kill(server)
   })
+  if (server !== null) await waitFor('the server is ready', async () => (await fetch(`${env.LEASEHOLD_URL}/readyz`)).ok)
 
   let printed: () => string = () => ''
   for (const step of steps) {
     const at = `${page}:${step.line}`
-    const text = withPorts(step.text)
+    const text = adapt(step.text)
     if (step.kind === 'file') writeFileSync(join(folder, step.name), `${text}\n`)
     else if (step.kind === 'output') t.equal(normalize(printed()), normalize(text), `${at} is the output`)
     else if (step.kind === 'partial-output') {
