@@ -4,17 +4,20 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { serve } from '../support/member.js'
+import { HANG_MS } from '../support/until.js'
 
 const run = promisify(execFile)
 const root = join(import.meta.dirname, '../../..')
+const deadUrl = `http://127.0.0.1:${(await freePorts(1))[0]}`
 
 /** Runs an ES module in a new process, and resolves with its stdout. */
 async function program(text: string, ...args: string[]): Promise<string> {
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', text, '--', ...args], {
     cwd: root,
-    timeout: 120_000,
+    timeout: HANG_MS,
   })
   return stdout
 }
@@ -34,7 +37,7 @@ t.test('importing the library and creating a client open no handle and start no 
     await import('@leasehold/client/fence')
     await import('@leasehold/client/ratelimit')
     const imported = await resting(before)
-    createClient({ endpoints: ['http://127.0.0.1:1'] })
+    createClient({ endpoints: ['${deadUrl}'] })
     const created = await resting(before)
     console.log(JSON.stringify({ before, imported, created }))
   `)
@@ -49,12 +52,10 @@ t.test('an idle process exits even though it holds a lease', async (t) => {
   const out = await program(
     `
     import { createClient } from '@leasehold/client'
-    const client = createClient({ endpoints: [process.argv[1]], name: 'short', timeout: '2s' })
+    const client = createClient({ endpoints: [process.argv[1]], name: 'short', timeout: '10m' })
     const lease = await client.acquire('held/until-exit', { ttl: '1h' })
     lease.lostSignal()
     const watch = client.watch()
-    // Outlast every request deadline, so that only the timer of the lost signal remains.
-    await new Promise((resolve) => setTimeout(resolve, 2_200))
     console.log(lease.token)
   `,
     served.url,
@@ -70,22 +71,23 @@ t.test('a pending acquire keeps the process alive until the lease is granted', a
     `
     import { createClient } from '@leasehold/client'
     const client = createClient({ endpoints: [process.argv[1]], name: 'short' })
-    const first = await client.acquire('n', { ttl: '400ms' })
-    const second = await client.acquire('n', { wait: '10s' })
-    console.log(first.token, second.token, first.lost)
+    // With a wait, an acquire whose grant expires before it arrives queues again.
+    const first = await client.acquire('n', { ttl: '400ms', wait: '10m' })
+    const second = await client.acquire('n', { wait: '10m' })
+    console.log(second.token > first.token, first.lost)
     first.remainingMs()
     console.log(first.lost)
   `,
     served.url,
   )
-  t.equal(out, '1 2 null\nexpired\n')
+  t.equal(out, 'true null\nexpired\n')
 })
 
 t.test('an aborted acquire does not keep the process alive', async (t) => {
   // The client's timeout is 10 minutes, and program() kills the process after 2.
   const out = await program(`
     import { createClient } from '@leasehold/client'
-    const client = createClient({ endpoints: ['http://127.0.0.1:1'], name: 'short', timeout: '10m' })
+    const client = createClient({ endpoints: ['${deadUrl}'], name: 'short', timeout: '10m' })
     await client.acquire('n', { signal: AbortSignal.timeout(100) }).catch((error) => console.log(error.code))
   `)
   t.equal(out.trim(), 'ABORTED')

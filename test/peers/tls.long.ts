@@ -7,6 +7,7 @@ import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certif
 import t, { containing, type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
+import { HANG_MS } from '../support/until.js'
 import { testTransportContract } from './compliance.js'
 import { TcpFixture } from './tcp-fixture.js'
 
@@ -14,7 +15,7 @@ const A = 'n1@d1'
 const B = 'n2@d2'
 const authority = new CertificateAuthority('members')
 /** TLS handshakes need CPU, and the test machine may be busy. */
-const limits = { ...PEER_LIMITS, dialMsMax: 3_000, handshakeMsMax: 3_000 }
+const limits = { ...PEER_LIMITS, dialMsMax: HANG_MS, handshakeMsMax: HANG_MS, silenceMsMax: HANG_MS }
 
 /** The tests reload the files explicitly. */
 const NEVER_MS = 3_600_000

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { startServer } from '../../support/process.js'
 
@@ -47,7 +48,8 @@ async function underLoad(routerUrl: string, tenants: readonly string[], step: Pr
 }
 
 const dataPath = t.testdir()
-let server = await startServer(dataPath)
+const listen = ['--listen', `127.0.0.1:${(await freePorts(1))[0]}`]
+let server = await startServer(dataPath, listen)
 const env = { ...process.env, LEASEHOLD_URL: server.url, PORT: '0' }
 const router = spawn(process.execPath, ['--no-warnings', EXAMPLE], { env, stdio: ['ignore', 'pipe', 'inherit'] })
 // The workers share the router's stdout, so it closes once all of them have exited too.
@@ -91,7 +93,7 @@ t.test('routing continues through a cluster outage, and the workers rejoin', asy
   const outage = async () => {
     await server.end('SIGKILL')
     await sleep(OUTAGE_MS)
-    server = await startServer(dataPath, ['--listen', new URL(server.url).host])
+    server = await startServer(dataPath, listen)
     await untilRejoined(before)
   }
   const { requests, failed } = await underLoad(routerUrl, TENANTS, outage())
@@ -107,7 +109,7 @@ t.test('a poisonous tenant crashes at most its bound, and tenants with another w
   let sent = 0
   // Continues until the cluster has marked the spare down too, long after the router has run out of workers.
   const poison = async () => {
-    for (; (await readWorkers()).filter(({ state }) => state !== 'up').length < BOUND; sent++) {
+    for (; (await readWorkers()).some(({ id, state }) => reach.includes(id) && state === 'up'); sent++) {
       await get(`${routerUrl}/mallory/poison`)
       await sleep(100)
     }

@@ -3,19 +3,15 @@ import t from '#tap'
 import { createSqlite, serverMissing, startMariaDb, startPostgres } from './databases.js'
 import { checkSqlFence } from './suite.js'
 
-const timeout = 300_000
-
-t.test('PostgreSQL', { skip: serverMissing('initdb') ?? false, timeout }, async (t) => {
+t.test('PostgreSQL', { skip: serverMissing('initdb') ?? false }, async (t) => {
   const database = await startPostgres(t)
-  await t.test('pg', { timeout }, (t) => checkSqlFence(t, database))
-  await t.test('without a dialect', { timeout }, (t) => checkSqlFence(t, { ...database, options: { parameters: '$' } }))
+  await t.test('pg', (t) => checkSqlFence(t, database))
+  await t.test('without a dialect', (t) => checkSqlFence(t, { ...database, options: { parameters: '$' } }))
 })
 
-t.test('MariaDB', { skip: serverMissing('mariadbd') ?? false, timeout }, async (t) => {
+t.test('MariaDB', { skip: serverMissing('mariadbd') ?? false }, async (t) => {
   for (const [method, database] of Object.entries(await startMariaDb(t)))
-    await t.test(`mysql2's ${method}()`, { timeout }, (t) => checkSqlFence(t, database))
+    await t.test(`mysql2's ${method}()`, (t) => checkSqlFence(t, database))
 })
 
-t.test('SQLite without a dialect', { timeout }, (t) =>
-  checkSqlFence(t, { ...createSqlite(t, 'node-sqlite3-wasm'), options: {} }),
-)
+t.test('SQLite without a dialect', (t) => checkSqlFence(t, { ...createSqlite(t, 'node-sqlite3-wasm'), options: {} }))

@@ -24,8 +24,10 @@ import {
 const KEYS = new Keys('/leasehold/')
 const AS_ROOT = ['--user', 'root:root']
 const FAST_HASH = ['--bcrypt-cost', '4']
-/** Longer than the tokens last. etcd looks for expired simple tokens once a second. */
-const TOKEN_EXPIRY_MS = 3_500
+/** A token must outlast the requests that follow its login. */
+const TOKEN_TTL_S = 10
+/** etcd looks for expired simple tokens once a second. */
+const TOKEN_EXPIRY_MS = TOKEN_TTL_S * 1_000 + 1_500
 
 function writeFile(folder: string, name: string, text: string | Buffer): string {
   writeFileSync(join(folder, name), text)
@@ -66,8 +68,8 @@ t.test('the client renews expired tokens, and names the cause of each denial', W
   const jwtKey = writeFile(folder, 'jwt.key', privateKey.export({ type: 'sec1', format: 'pem' }))
   const passwordFile = writeFile(folder, 'windows', `\uFEFF${PASSWORD}\r\n`)
   const kinds = {
-    simple: ['--auth-token-ttl', '2'],
-    JWT: ['--auth-token', `jwt,priv-key=${jwtKey},sign-method=ES256,ttl=3s`],
+    simple: ['--auth-token-ttl', String(TOKEN_TTL_S)],
+    JWT: ['--auth-token', `jwt,priv-key=${jwtKey},sign-method=ES256,ttl=${TOKEN_TTL_S}s`],
   }
   const check = async ([kind, flags]: [string, string[]]): Promise<EtcdCluster> => {
     const etcd = await startEtcd(t, { flags: [...FAST_HASH, ...flags] })

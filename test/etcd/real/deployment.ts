@@ -7,9 +7,9 @@ import { EtcdCluster, type EtcdClusterOptions, etcdMissing } from '#bench/system
 import { GrpcEtcd, type GrpcEtcdOptions } from '#server/etcd-client/index.js'
 import type { TransactionResult } from '#server/ports/index.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
+import { HANG_MS } from '../../support/until.js'
 
 const POLL_MS = 50
-const WAIT_MS_MAX = 60_000
 const REQUEST_MS_MAX = 10_000
 /** etcd's defaults would add a second or two to each start and election. */
 const FAST_ELECTIONS = ['--heartbeat-interval', '30', '--election-timeout', '300']
@@ -18,7 +18,7 @@ export const MIB = 1_048_576
 export const USER = 'leasehold'
 export const PASSWORD = 'correct horse'
 /** The options of every test that needs etcd. */
-export const WITH_ETCD = { skip: etcdMissing(), timeout: 180_000 } as const
+export const WITH_ETCD = { skip: etcdMissing() } as const
 
 export interface Reply {
   readonly status: number
@@ -79,7 +79,7 @@ export async function eventually<T>(
   attempt: () => Promise<T>,
   accepted: (value: T) => boolean = () => true,
 ): Promise<T> {
-  for (const untilMs = Date.now() + WAIT_MS_MAX; ; await sleep(POLL_MS)) {
+  for (const untilMs = Date.now() + HANG_MS; ; await sleep(POLL_MS)) {
     const [outcome] = await Promise.allSettled([attempt()])
     if (outcome.status === 'fulfilled' && accepted(outcome.value)) return outcome.value
     if (Date.now() < untilMs) continue

@@ -5,6 +5,7 @@ import type { GrpcEtcdOptions } from '#server/etcd-client/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
+import { loopbackMissing } from '../../support/loopback.js'
 import { connect, Deployment, enableAuth, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 const EXPIRED = { fromMs: Date.now() - 7_200_000, toMs: Date.now() - 3_600_000 }
@@ -47,19 +48,22 @@ t.test('the client verifies etcd, and names the cause of each TLS failure', WITH
     'TLS to a plain port',
   )
 
-  const [node] = secure.nodes
-  await node!.kill()
-  files.write('etcd', authority.issue('elsewhere'), [authority])
-  const [ipv6, unlisted] = ['[::1]', '127.0.0.2'].map((host) => byIp.replace('127.0.0.1', host))
-  node!.command = [...node!.command, '--listen-client-urls', [byIp, ipv6, unlisted].join()]
-  await node!.start()
-  await t.resolves(write(ipv6!), 'by IPv6 address')
-  t.match(await failureOf(write(byName)), denied(/not trusted for this address/), 'a certificate for another name')
-  t.match(
-    await failureOf(write(unlisted!)),
-    denied(/not trusted for this address/),
-    'a certificate for another IP address',
-  )
+  const skip = (await loopbackMissing()) || (await loopbackMissing('::1'))
+  await t.test('the certificate must list the address', { skip }, async (t) => {
+    const [node] = secure.nodes
+    await node!.kill()
+    files.write('etcd', authority.issue('elsewhere'), [authority])
+    const [ipv6, unlisted] = ['[::1]', '127.0.0.2'].map((host) => byIp.replace('127.0.0.1', host))
+    node!.command = [...node!.command, '--listen-client-urls', [byIp, ipv6, unlisted].join()]
+    await node!.start()
+    await t.resolves(write(ipv6!), 'by IPv6 address')
+    t.match(await failureOf(write(byName)), denied(/not trusted for this address/), 'a certificate for another name')
+    t.match(
+      await failureOf(write(unlisted!)),
+      denied(/not trusted for this address/),
+      'a certificate for another IP address',
+    )
+  })
 })
 
 t.test('the user is the one with the password, or else the name in the certificate', WITH_ETCD, async (t) => {
