@@ -9,7 +9,11 @@ export interface ExactDecoder {
   decode(bytes: Uint8Array): unknown
 }
 
-/** Private members of the library, which has no option for this. A test fails if they are renamed. */
+/**
+ * Private members of the library, so its version is pinned (test/repo/private-apis.test.ts). Its public `rawStrings`
+ * option makes strings indistinguishable from bytes. It would need a search for the mark and a second pass, which take
+ * 20x the CPU time for 64 KiB of bytes, and 12x the heap for an input of empty strings.
+ */
 interface DecoderInternals extends ExactDecoder {
   readonly bytes: Uint8Array
   readonly pos: number
