@@ -41,6 +41,9 @@ const HEADERS_BY_STATUS: Readonly<Record<string, readonly ResponseHeader[]>> = {
   504: ['Retry-After'],
 }
 
+/** Names that 0.3.0 published, which programs use as types, and the schemas that replaced them. */
+const FORMER_NAMES = { ListLeasesResponse: 'LeasePage', ListQuotasResponse: 'QuotaPage' }
+
 export function buildDocument(routes: readonly RouteOptions[], version: string): object {
   const components = new Components()
   const paths: Record<string, Record<string, object>> = {}
@@ -66,7 +69,10 @@ export function buildDocument(routes: readonly RouteOptions[], version: string):
     tags: TAGS.map(({ name, description }) => ({ name, description })),
     paths,
     components: {
-      schemas: components.schemas,
+      schemas: {
+        ...components.schemas,
+        ...mapValues(FORMER_NAMES, (name) => ({ ...components.schemas[name], deprecated: true })),
+      },
       headers: RESPONSE_HEADERS,
       securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'API key or JWT' } },
     },
@@ -77,6 +83,7 @@ function operationOf({ url, schema, config, preValidation }: RouteOptions, compo
   const { operationId, summary, description, params, querystring, headers, body, response } = schema!
   const typeName = operationId!.replace(/^./, (first) => first.toUpperCase())
   const anonymous = config?.anonymous === true
+  const ownHeaders = headers as Schema | undefined
   const responseOf = ({ description, content, 'x-error-codes': codes }: Response, status: string) => {
     const own = Number(status) < 400 || status === '429' ? (schema!.responseHeaders ?? []) : []
     const names = ['X-Request-Id', ...own, ...(HEADERS_BY_STATUS[status] ?? [])]
@@ -97,7 +104,7 @@ function operationOf({ url, schema, config, preValidation }: RouteOptions, compo
     parameters: [
       ...parametersOf('path', params as Schema | undefined, components),
       ...parametersOf('query', querystring as Schema | undefined, components),
-      ...parametersOf('header', (headers ?? (anonymous ? undefined : Headers)) as Schema | undefined, components),
+      ...parametersOf('header', anonymous ? ownHeaders : withCommonHeaders(ownHeaders), components),
     ],
     ...(body !== undefined && {
       requestBody: {
@@ -107,6 +114,11 @@ function operationOf({ url, schema, config, preValidation }: RouteOptions, compo
     }),
     responses: mapValues(response as Record<string, Response>, responseOf),
   }
+}
+
+/** Hooks read the common headers on every route, whichever headers its own schema lists. */
+function withCommonHeaders(own: Schema = {}): Schema {
+  return { ...own, properties: { ...Headers.properties, ...own.properties } }
 }
 
 function parametersOf(
