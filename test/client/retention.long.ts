@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import t from '#tap'
 import { scratch, startServer } from '../support/process.js'
+import { HANG_MS } from '../support/until.js'
 
 const root = join(import.meta.dirname, '../../..')
 const served = await startServer(join(scratch(t), 'data'))
@@ -12,19 +13,19 @@ t.teardown(() => served.end('SIGKILL'))
 const PRELUDE = `
   import { getEventListeners, once } from 'node:events'
   import { setTimeout as sleep } from 'node:timers/promises'
-  const options = { endpoints: ['${served.url}'], timeout: '1m' }
+  const options = { endpoints: ['${served.url}'], timeout: ${HANG_MS} }
   const collect = async () => {
     for (let i = 0; i < 4; i++) await sleep(5).then(() => gc())
   }
   const until = async (done) => {
-    for (let i = 0; i < 100 && !done(); i++) await collect()
+    for (const endMs = performance.now() + ${HANG_MS}; !done() && performance.now() < endMs; ) await collect()
     return done()
   }`
 
 /** Runs a program in a new process, and parses the JSON that it prints. It must emit no warning. */
 async function run(program: string): Promise<unknown> {
   const args = ['--expose-gc', '--input-type=module', '-e', `${PRELUDE}\n${program}`]
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, args, { cwd: root, timeout: 120_000 })
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, args, { cwd: root, timeout: 5 * HANG_MS })
   return stderr === '' ? JSON.parse(stdout) : stderr
 }
 
@@ -40,7 +41,7 @@ t.test('later events see neither the request that loaded the library nor the one
     for (const name of ['request', 'connection']) subscribe('leasehold:' + name, listen)
     let library, client, first
     const use = async () => {
-      await client.withLease('n', {}, () => client.quota('q').take())
+      await client.withLease('n', { ttl: '1h' }, () => client.quota('q').take())
       client.pool('p').ready({ timeout: 1 }).catch(() => {})
     }
     const request = (id, handle) => new Promise((done) => setImmediate(() => storage.run({ id }, handle).then(done)))
@@ -60,8 +61,17 @@ t.test('later events see neither the request that loaded the library nor the one
   t.same(result, { collected: true, events: [...events, 'release first', 'release second'] })
 })
 
+/** Timers of more than a day are kept in `distant`, for the program to fire. */
 const ROUTER = `
-  const client = (await import('@leasehold/client')).createClient(options)
+  const { createClient, systemEnvironment } = await import('@leasehold/client')
+  const { clocks } = systemEnvironment
+  const distant = new Set()
+  const after = (delayMs, task) => {
+    if (delayMs <= 86_400_000) return clocks.after(delayMs, task)
+    distant.add(task)
+    return { cancel: () => distant.delete(task), hold() {} }
+  }
+  const client = createClient(options, { ...systemEnvironment, clocks: { ...clocks, after } })
   const name = 'pool-' + process.pid
   await client.setPool(name, { settleMs: 0 })
   const pool = client.pool(name)
@@ -78,9 +88,8 @@ t.test("the caller's abort ends a streaming response, and the route's timeouts d
     })
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const url = 'http://127.0.0.1:' + server.address().port
-    await (await fetch(url)).body.cancel()
     const stop = new AbortController()
-    const route = (call) => pool.route('t', (_, { signal }) => call(signal), { signal: stop.signal, timeout: '2s' })
+    const route = (call) => pool.route('t', (_, { signal }) => call(signal), { signal: stop.signal, timeout: '2d' })
     const read = async (body) => {
       try {
         for await (const _ of body);
@@ -95,7 +104,7 @@ t.test("the caller's abort ends a streaming response, and the route's timeouts d
       route((signal) => fetch(url, { signal: AbortSignal.any([signal]) })).then(body),
       route((signal) => new Promise((resolve) => get(url, { signal }, resolve).on('error', () => {}))),
     ])).map(read)
-    await sleep(2_100)
+    for (const timeOut of distant) timeOut()
     await collect()
     const streaming = responses.size
     stop.abort(new Error('gone'))
