@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { inProcess, leasehold, type Server, scratch, serving } from '../support/process.js'
-
-t.setTimeout(300_000)
+import { waitFor } from '../support/until.js'
+import { servingAtMidMonth } from './clock.js'
 
 /** Runs a command line, checks its exit code, and returns its output, parsed if the line has `--json`. */
 type Run = (code: number, line: string, more?: readonly string[]) => Promise<ReturnType<typeof JSON.parse>>
@@ -13,15 +13,16 @@ function shell(t: Test, server: Server): Run {
   const env = { LEASEHOLD_URL: server.url, LEASEHOLD_CLIENT: 'script', LEASEHOLD_HOLDER: 'host-1' }
   return async (code, line, more = []) => {
     const start = line.startsWith('run') ? leasehold : inProcess
-    const outcome = await start([...line.split(' '), ...more], env)
+    const timeout = /^(run|restore|recover)|help|--timeout/.test(line) ? [] : ['--timeout', '2m']
+    const outcome = await start([...line.split(' '), ...timeout, ...more], env)
     t.equal(outcome.code, code, `${line}: ${outcome.code} ${outcome.out}${outcome.err}`)
     return line.includes('--json') ? JSON.parse(outcome.out) : outcome.out
   }
 }
 
-t.test('lease, history and cluster commands', async (t) => {
+t.test('0.1.0: lease, history and cluster commands', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
-  const flags = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 5s --json'
+  const flags = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 2m --json'
   const granted = { name: 'a/b', holder: 'host-1', token: 1, ttlMs: 3_600_000 }
   t.match(await run(0, `lease acquire a/b ${flags}`), granted)
   t.match(await run(1, 'lease acquire a/b --holder host-2 --json'), { code: 'LEASE_HELD' })
@@ -55,10 +56,10 @@ t.test('lease, history and cluster commands', async (t) => {
   t.match(await run(0, '--help'), /usage: leasehold COMMAND/)
 })
 
-t.test('quotas', async (t) => {
+t.test('0.1.0: quotas', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
   const more = '--weight 2 --guaranteed 0 --initial 20 --when-unavailable allow'
-  await run(0, `quota set api/s --rate 10/1h:20 --rate 100/s ${more}`)
+  await run(0, `quota set api/s --rate 10/24h:20 --rate 100/s ${more}`)
   await run(0, 'quota set api/each --rate 5/m --burst 5 --per-key --key acme=api/s --shadow')
   t.match(await run(0, 'quota get api/s --json'), { name: 'api/s', available: 20, outstanding: 0, weight: 2 })
   await run(0, 'quota take api/s --cost 15')
@@ -72,17 +73,17 @@ t.test('quotas', async (t) => {
   await run(1, 'quota get api/each')
 })
 
-t.test('running a command under a lease', async (t) => {
+t.test('0.1.0: running a command under a lease', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
   const text =
     'test "$LEASEHOLD_NAME" = job && test "$LEASEHOLD_TOKEN" -gt 0 && test -n "$LEASEHOLD_HOLDER$LEASEHOLD_URL"'
-  await run(7, 'run job --ttl 5s --wait 1s --priority 1 -- sh -c', [`${text}; exit 7`])
+  await run(7, 'run job --ttl 1h --wait 1s --priority 1 -- sh -c', [`${text}; exit 7`])
   await run(127, 'run job -- no-such-command')
   await run(0, 'lease acquire job --ttl 1h --holder other')
   await run(75, 'run job -- true')
 })
 
-t.test('server settings, backup, restore and recovery', async (t) => {
+t.test('0.1.0: server settings, backup, restore and recovery', async (t) => {
   const folder = scratch(t)
   const [config, data, backup, restored] = ['config.json', 'data', 'backup', 'restored'].map((name) =>
     join(folder, name),
@@ -99,4 +100,87 @@ t.test('server settings, backup, restore and recovery', async (t) => {
   t.equal((await server.done).code, 0)
   await run(2, `recover --data ${data}`)
   await run(0, `recover quorum --accept-loss --data ${data} --into ${join(folder, 'new')} --json`)
+})
+
+t.test('0.2.0: plans, pools and access control', async (t) => {
+  const run = shell(t, await serving(t, scratch(t)))
+  await run(0, 'quota set api --per-key --rate 1/24h:10 --plan pro=1/24h:100 --if-version 0')
+  t.match(await run(0, 'quota take api --key acme --plan pro --cost 40 --json'), { remaining: 60 })
+  t.match(await run(0, 'quota key api acme --plan pro --json'), { plan: 'pro', remaining: 60 })
+  t.match(await run(0, 'quota reset api acme --json'), { remaining: 100 })
+
+  await run(0, 'pool set p --shard-size 2 --workers-max 50 --settle 0ms --forget 1m --replacements 2 --lookback 1h')
+  const { token } = await run(0, 'pool join p w1 --zone a --weight 2 --ttl 1h --json')
+  await run(0, `pool join p w1 --token ${token}`)
+  await waitFor('the worker is up', async () => (await run(0, 'pool workers p --json')).workers[0].state === 'up')
+  t.match(await run(0, 'pool shard p acme --lookback --json'), { workers: ['w1'] })
+  t.match(await run(0, 'pool list --json'), { pools: [{ name: 'p', shardSize: 2 }] })
+  await run(0, 'pool explain p acme')
+  await run(0, 'pool blast-radius p --zone a --sample 100')
+  await run(0, 'pool simulate --workers 8 --shard-size 2 --sample 100')
+  await run(0, `pool leave p w1 --token ${token}`)
+  await run(0, 'pool delete p')
+  await run(1, 'pool get p')
+
+  const file = join(scratch(t), 'admin.key')
+  writeFileSync(file, await run(0, 'access init'), { mode: 0o600 })
+  const asAdmin = ['--credential-file', file]
+  t.match(await run(1, 'lease list --json'), { code: 'UNAUTHENTICATED' })
+  t.match(await run(0, 'access whoami --json', asAdmin), { principal: 'admin' })
+  await run(0, 'access role set billing --allow lease:hold=billing/', asAdmin)
+  const { id } = await run(0, 'access key create ann --role billing --json', asAdmin)
+  await run(0, 'access check ann lease:hold billing/a', asAdmin)
+  await run(1, 'access check ann lease:hold other/a', asAdmin)
+  await run(0, `access key revoke ${id}`, asAdmin)
+  await run(0, 'access role delete billing', asAdmin)
+})
+
+t.test('0.3.0: slots, pauses, blocks, cordons, configuration files and backup rotation', async (t) => {
+  const run = shell(t, await serving(t, scratch(t)))
+  const { token } = await run(0, 'lease acquire s --slots 2 --ttl 1h --holder other --json')
+  await run(0, 'run s --slots 2 --ttl 1h -- sh -c', ['test "$LEASEHOLD_SLOT" = 1'])
+  await run(0, `lease revoke s --token ${token}`)
+
+  const file = join(scratch(t), 'leasehold.yaml')
+  writeFileSync(file, 'quotas:\n  api: { per-key: true, rate: 10/h }\n')
+  await run(1, `apply ${file} --check`)
+  await run(0, `apply ${file} --prune api`)
+  await run(0, 'quota pause api 1h')
+  t.match(await run(1, 'quota take api --key acme --json'), { reason: 'paused' })
+  await run(0, 'quota resume api')
+  await run(0, 'quota block api acme 1h')
+  t.match(await run(0, 'quota blocks api --json'), { blocks: [{ key: 'acme' }] })
+  await run(0, 'quota unblock api acme')
+
+  await run(0, 'pool set p --settle 0ms --meta-bytes-max 32 --sized-tenants-max 1')
+  await run(0, 'pool join p w1 --meta host:80 --takeover --ttl 1h')
+  for (const line of ['cordon p w1', 'uncordon p w1', 'resize p acme --size 2']) await run(0, `pool ${line}`)
+  t.match(await run(0, 'pool sizes p --json'), { sizes: [{ tenant: 'acme', size: 2 }] })
+  writeFileSync(file, await run(0, 'export'))
+  await run(0, `apply ${file} --check`)
+
+  const backups = scratch(t)
+  await run(0, `backup ${backups} --keep 2`)
+  await run(0, `backup ${backups} --verify --max-age 1h`)
+})
+
+t.test('0.4.0: allowances and searches', async (t) => {
+  const run = shell(t, await servingAtMidMonth(t))
+  await run(0, 'quota set api --per-key --allowance 100/month --plan-allowance pro=500/month --time-zone UTC')
+  await run(0, 'quota key api acme --plan pro --anchor 5')
+  await run(0, 'quota grant api acme 10 --per month')
+  t.match(await run(0, 'quota take api --key acme --cost 200 --wait 1m --json'), { remaining: 310 })
+  t.match(await run(1, 'quota take api --key acme --cost 311 --json'), { exhausted: ['month'] })
+  t.match(await run(0, 'quota top api --order denied --json'), { keys: [{ key: 'acme' }] })
+  const csv =
+    /^\ufeff?key,per,start,end,used,granted,plan\r?\n"acme",month,2026-12-05\S+,2027-01-05\S+,200,10,"pro"\r?\n$/
+  t.match(await run(0, 'quota usage api --per month --csv'), csv)
+  await run(0, 'quota usage api --previous')
+
+  await run(0, 'lease acquire job --ttl 1h')
+  t.match(await run(0, 'lease list --holder host --order age --json'), { leases: [{ name: 'job', heldSince: String }] })
+  t.match(await run(0, 'lease list --waiting --json'), { leases: [] })
+  t.match(await run(0, 'lease waiters job --json'), { waiters: [], count: 0 })
+  t.match(await run(0, 'history --type granted --principal script --json'), { name: 'job' })
+  await run(0, 'history --type cluster')
 })

@@ -5,8 +5,6 @@ import { inProcess, scratch, serving } from '../support/process.js'
 import { assertAuthCanBeEnabled, assertSameState, assertUsable, ReleasedData } from './released-data.js'
 import { stateAt } from './workload.js'
 
-t.setTimeout(120_000)
-
 const released = new ReleasedData(2)
 const { seen } = released
 

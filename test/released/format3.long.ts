@@ -17,8 +17,6 @@ import {
 } from './released-data.js'
 import { type State, stateAt } from './workload.js'
 
-t.setTimeout(120_000)
-
 const released = new ReleasedData<State & Format3State>(3)
 const { seen } = released
 

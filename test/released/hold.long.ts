@@ -6,21 +6,28 @@ import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
 import t, { type Test } from '#tap'
 import { inProcess, scratch, serving } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { servingAtMidMonth } from './clock.js'
 import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
+import { useAllowances, useFormat5Changes } from './format5-workload.js'
 import { assertSameState, ReleasedData } from './released-data.js'
+import { RELEASES } from './releases.js'
 import { shapesIn } from './shapes.js'
 import { ADMIN_KEY, DAY_MS, request, runWorkload } from './workload.js'
 
-t.setTimeout(300_000)
-
 const NAMES = ['n1', 'n2', 'n3']
-const cli = (url: string, ...args: string[]) => inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
+const cli = (url: string, ...args: string[]) =>
+  inProcess([...args, '--timeout', '2m'], { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
 
-/** The shapes in these directories that none of the release's own directories has. */
+/** The shapes in these directories that neither the release nor an earlier one wrote. */
 async function unreleasedShapes(t: Test, released: ReleasedData, directories: readonly string[]): Promise<string[]> {
   const folder = scratch(t)
-  const known = await shapesIn(['stopped', 'killed', ...NAMES].map((name) => released.unpack(name, folder)))
+  const own = ['stopped', 'killed', ...NAMES].map((name) => released.unpack(name, folder))
+  const earlier = RELEASES.filter(({ format }) => format < released.format)
+  const known = await shapesIn([
+    ...own,
+    ...earlier.map(({ format }) => new ReleasedData(format).unpack('killed', scratch(t))),
+  ])
   return [...(await shapesIn(directories))].filter((shape) => !known.has(shape))
 }
 
@@ -54,18 +61,21 @@ for (const format of [2, 3] as const) {
   })
 }
 
-t.test("a new server that holds format 4 stores the release's workload as the release did", async (t) => {
-  const released = new ReleasedData(4)
-  const [data, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
-  const { url, child, done } = await serving(t, data, ['--hold-format', '4'])
-  for (const step of [enableAccess, runPools, useKeys, useControls]) await step(url)
-  await runWorkload(url, 0)
-  t.equal((await cli(url, 'backup', file)).code, 0)
-  child.kill('SIGTERM')
-  await done
-  t.strictSame(await requiredParts(file), await requiredParts(released.backup))
-  t.strictSame(await unreleasedShapes(t, released, [data]), [])
-})
+for (const format of [4, 5] as const) {
+  t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
+    const released = new ReleasedData(format)
+    const file = join(scratch(t), 'backup')
+    const { url, data, child, done } = await servingAtMidMonth(t, ['--hold-format', String(format)])
+    for (const step of [enableAccess, runPools, useKeys, useControls]) await step(url)
+    if (format === 5) await useAllowances(url).then(() => useFormat5Changes(url))
+    await runWorkload(url, 0)
+    t.equal((await cli(url, 'backup', file)).code, 0)
+    child.kill('SIGTERM')
+    await done
+    t.strictSame(await requiredParts(file), await requiredParts(released.backup))
+    t.strictSame(await unreleasedShapes(t, released, [data]), [])
+  })
+}
 
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
   const released = new ReleasedData(3)

@@ -2,8 +2,8 @@
 
 import t, { containing, type Test } from '#tap'
 import { scratch, serving } from '../support/process.js'
-
-t.setTimeout(300_000)
+import { servingAtMidMonth } from './clock.js'
+import { DAY_MS } from './workload.js'
 
 type Json = Record<string, unknown>
 
@@ -21,7 +21,7 @@ function createExpect(t: Test, url: string) {
   }
 }
 
-t.test('leases', async (t) => {
+t.test('0.1.0: leases', async (t) => {
   const { url } = await serving(t, scratch(t))
   const expect = createExpect(t, url)
   const acquireBody = { holder: 'host-1', ttlMs: 600_000, waitMs: 0, priority: 0, lockDelayMs: 0, meta: 'm' }
@@ -31,14 +31,14 @@ t.test('leases', async (t) => {
   await expect(200, 'PUT /v1/leases/a%2Fb', acquireBody, { ...granted, replayed: true }, key)
   await expect(422, 'PUT /v1/leases/a%2Fb', { ...acquireBody, ttlMs: 1_000 }, { code: 'IDEMPOTENCY_MISMATCH' }, key)
   const refused = { code: 'LEASE_HELD', holder: 'host-1', remainingMs: Number, meta: 'm', retryable: true, status: 409 }
-  await expect(409, 'PUT /v1/leases/a%2Fb', { holder: 'host-2' }, refused)
+  await expect(409, 'PUT /v1/leases/a%2Fb', { holder: 'host-2' }, { ...refused, replayed: false })
   await expect(200, 'POST /v1/leases/a%2Fb/renew', { token: 1 }, granted)
   const lease = { name: 'a/b', holder: 'host-1', token: 1, state: 'held', waiters: 0, meta: 'm' }
   await expect(200, 'GET /v1/leases/a%2Fb', null, lease)
   await expect(200, 'GET /v1/leases?prefix=a%2F&limit=10&after=a', null, { leases: [lease], next: null })
   await expect(404, 'GET /v1/leases/none', null, { code: 'LEASE_NOT_FOUND' })
 
-  const waits = expect(202, 'PUT /v1/leases/a%2Fb', { ...acquireBody, holder: 'host-2', waitMs: 60_000 })
+  const waits = expect(202, 'PUT /v1/leases/a%2Fb', { ...acquireBody, holder: 'host-2', waitMs: 600_000 })
   const waiting = async () => ((await (await fetch(`${url}/v1/leases/a%2Fb`)).json()) as Json).waiters === 1
   while (!(await waiting())) await new Promise((go) => setTimeout(go, 20))
   await expect(409, 'POST /v1/leases/a%2Fb/transfer', { token: 1, to: 'host-3' }, { code: 'NO_SUCH_WAITER' })
@@ -57,11 +57,11 @@ t.test('leases', async (t) => {
   await expect(200, 'DELETE /v1/leases/c', null, { revoked: true, token: 3 })
 })
 
-t.test('history and watch', async (t) => {
+t.test('0.1.0: history and watch', async (t) => {
   const { url } = await serving(t, scratch(t))
   const expect = createExpect(t, url)
   const key = { 'leasehold-client': 'billing' }
-  await expect(200, 'PUT /v1/leases/a%2Fb', { holder: 'host-1' }, { token: 1 }, key)
+  await expect(200, 'PUT /v1/leases/a%2Fb', { holder: 'host-1', ttlMs: DAY_MS }, { token: 1 }, key)
   await expect(200, 'POST /v1/leases/a%2Fb/release', { token: 1 })
   const event = { seq: 1, type: 'granted', name: 'a/b', holder: 'host-1', token: 1, reason: null, cause: 'acquire' }
   const more = { principal: 'billing', at: String, clusterMs: Number, member: 'n1', term: Number, renewals: Number }
@@ -81,10 +81,10 @@ t.test('history and watch', async (t) => {
   await expect(410, 'GET /v1/history?after=0000000000000000.1', null, { code: 'CURSOR_COMPACTED' })
 })
 
-t.test('quotas', async (t) => {
+t.test('0.1.0: quotas', async (t) => {
   const { url } = await serving(t, scratch(t))
   const expect = createExpect(t, url)
-  const bandwidths = [{ tokens: 10, perMs: 60_000, burst: 20 }]
+  const bandwidths = [{ tokens: 10, perMs: DAY_MS, burst: 20 }]
   const whole = { parent: null, weight: 1, guaranteedPercent: 0, borrow: true, initial: null, perKey: false }
   const spec = { bandwidths, ...whole, shadow: false, whenUnavailable: 'deny', keys: [] }
   await expect(200, 'PUT /v1/quotas/api%2Fs', spec, { name: 'api/s', version: Number, ...spec, replayed: false })
@@ -93,8 +93,9 @@ t.test('quotas', async (t) => {
   const took = await expect(200, 'POST /v1/quotas/api%2Fs/take', { cost: 20, key: null, upTo: false, peek: false })
   t.match(took.json, { admitted: true, taken: 20, remaining: 0, limit: 20, resetMs: Number, how: 'exact' })
   t.match(took.headers.get('ratelimit'), /^"api\/s";r=0;t=\d+$/)
-  t.equal(took.headers.get('ratelimit-policy'), '"api/s";q=20;w=120')
+  t.equal(took.headers.get('ratelimit-policy'), '"api/s";q=20;w=172800')
   const late = await expect(429, 'POST /v1/quotas/api%2Fs/take', {}, { code: 'QUOTA_EXCEEDED', retryAfterMs: Number })
+  t.match(late.json, { remaining: 0, limit: 20, resetMs: Number })
   t.match(late.headers.get('retry-after'), /^\d+$/)
   await expect(400, 'POST /v1/quotas/api%2Fs/take', { cost: 21 }, { code: 'INVALID_ARGUMENT' })
   await expect(200, 'PUT /v1/quotas/each', { bandwidths, perKey: true }, { perKey: true })
@@ -105,7 +106,7 @@ t.test('quotas', async (t) => {
   await expect(404, 'GET /v1/quotas/each', null, { code: 'QUOTA_NOT_FOUND' })
 })
 
-t.test('cluster routes and rejected requests', async (t) => {
+t.test('0.1.0: cluster routes and rejected requests', async (t) => {
   const { url } = await serving(t, scratch(t))
   const expect = createExpect(t, url)
   const member = {
@@ -131,4 +132,87 @@ t.test('cluster routes and rejected requests', async (t) => {
   await expect(400, 'PUT /v1/leases/a', { holder: 'h', tll: 1 }, { code: 'INVALID_ARGUMENT' })
   await expect(405, 'PATCH /v1/leases/a', null, { code: 'METHOD_NOT_ALLOWED' })
   await expect(404, 'GET /v2', null, { code: 'ROUTE_NOT_FOUND' })
+})
+
+const slow = (burst: number) => ({ bandwidths: [{ tokens: 1, perMs: DAY_MS, burst }] })
+
+t.test('0.2.0: conditions, plans, pools and access control', async (t) => {
+  const expect = createExpect(t, (await serving(t, scratch(t))).url)
+  const spec = { ...slow(10), perKey: true, plans: { pro: slow(100) } }
+  const { headers } = await expect(200, 'PUT /v1/quotas/q', spec, spec, { 'if-none-match': '*' })
+  await expect(412, 'PUT /v1/quotas/q', spec, { code: 'VERSION_CHANGED' }, { 'if-none-match': '*' })
+  await expect(200, 'PUT /v1/quotas/q', spec, spec, { 'if-match': headers.get('etag') })
+  await expect(200, 'PUT /v1/quotas/q/keys/acme', { plan: 'pro' })
+  const urgent = { 'leasehold-attempt': '2', 'leasehold-criticality': 'critical', 'leasehold-remaining-ms': '10000' }
+  await expect(200, 'POST /v1/quotas/q/take', { key: 'acme', cost: 50 }, { remaining: 50 }, urgent)
+  await expect(200, 'POST /v1/quotas/q/settle', { key: 'acme', reserved: 50, actual: 20 })
+  await expect(200, 'GET /v1/quotas/q/keys/acme', null, { plan: 'pro', remaining: 80, limit: 100 })
+  await expect(200, 'POST /v1/quotas/q/keys/acme/reset', null, { remaining: 100 })
+
+  await expect(200, 'PUT /v1/pools/p', { settleMs: 0 }, { name: 'p', class: 'stateless', shardSize: 4 })
+  const { token } = (await expect(200, 'PUT /v1/pools/p/workers/w1', { zone: 'a', ttlMs: DAY_MS })).json
+  await expect(409, 'PUT /v1/pools/p/workers/w1', { zone: 'a' }, { code: 'LEASE_HELD' })
+  await expect(200, 'PUT /v1/pools/p/workers/w1', { token }, { token })
+  await expect(200, 'GET /v1/pools/p/shards/acme', null, { workers: ['w1'] })
+  await expect(200, `DELETE /v1/pools/p/workers/w1?token=${token}`)
+  await expect(410, 'PUT /v1/pools/p/workers/w1', { token }, { code: 'LEASE_LOST' })
+
+  const bearer = ({ json }: { json: Json }) => ({ authorization: `Bearer ${json.key}` })
+  const admin = bearer(await expect(200, 'POST /v1/access/init', {}))
+  const role = { rules: [{ prefix: 'a', verbs: ['lease:hold'] }] }
+  await expect(200, 'PUT /v1/access/roles/r', role, role, admin)
+  const ann = bearer(
+    await expect(200, 'POST /v1/access/keys', { principal: 'ann', roles: ['r'] }, { id: String }, admin),
+  )
+  await expect(200, 'GET /v1/access/whoami', null, { principal: 'ann' }, ann)
+  await expect(401, 'PUT /v1/leases/a', { holder: 'h' }, { code: 'UNAUTHENTICATED' })
+  await expect(200, 'PUT /v1/leases/a', { holder: 'h' }, { holder: 'h' }, ann)
+  await expect(403, 'PUT /v1/leases/b', { holder: 'h' }, { code: 'FORBIDDEN' }, ann)
+})
+
+t.test('0.3.0: slots, polling, pauses, blocks and pool maps', async (t) => {
+  const expect = createExpect(t, (await serving(t, scratch(t))).url)
+  const shared = { slots: 2, ttlMs: DAY_MS }
+  for (const slot of [0, 1]) await expect(200, 'PUT /v1/leases/s', { ...shared, holder: `h${slot}` }, { slot })
+  const poll = { 'idempotency-key': 'k', 'leasehold-poll-ms': '1' }
+  await expect(409, 'PUT /v1/leases/s', { ...shared, holder: 'h', waitMs: 600_000 }, { code: 'STILL_WAITING' }, poll)
+  await expect(200, 'POST /v1/leases/s/cancel', null, undefined, { 'idempotency-key': 'k' })
+  await expect(200, 'DELETE /v1/leases/s?token=1', null, { revoked: true })
+  await expect(200, 'GET /v1/leases/s', null, { holders: [{ holder: 'h1', slot: 1 }], waiters: 0 })
+  await expect(421, 'GET /v1/leases/s', null, { code: 'WRONG_CLUSTER' }, { 'leasehold-cluster-id': '0'.repeat(16) })
+
+  await expect(200, 'PUT /v1/quotas/q', { ...slow(10), perKey: true })
+  for (const [reason, path] of Object.entries({ paused: 'pause', blocked: 'blocks/acme' })) {
+    await expect(200, `PUT /v1/quotas/q/${path}`, { durationMs: DAY_MS })
+    await expect(429, 'POST /v1/quotas/q/take', { key: 'acme' }, { code: 'QUOTA_EXCEEDED', reason })
+    await expect(200, `DELETE /v1/quotas/q/${path}`)
+  }
+
+  await expect(200, 'PUT /v1/pools/p', { settleMs: 0, metaBytesMax: 32 })
+  await expect(200, 'PUT /v1/pools/p/workers/w1', { meta: 'host:80', takeover: true, ttlMs: DAY_MS })
+  await expect(200, 'PUT /v1/pools/p/workers/w1/cordon')
+  const { headers } = await expect(200, 'GET /v1/pools/p/map', null, { workers: [{ id: 'w1', meta: 'host:80' }] })
+  await expect(304, 'GET /v1/pools/p/map', null, undefined, { 'if-none-match': headers.get('etag') })
+})
+
+t.test('0.4.0: allowances, activity and searches', async (t) => {
+  const expect = createExpect(t, (await servingAtMidMonth(t)).url)
+  const spec = { perKey: true, allowances: [{ tokens: 100, per: 'month' }], timeZone: 'Asia/Tokyo' }
+  await expect(200, 'PUT /v1/quotas/q', spec, spec)
+  await expect(200, 'PUT /v1/quotas/q/keys/acme/anchor', { anchor: 5 })
+  await expect(200, 'POST /v1/quotas/q/keys/acme/grant', { tokens: 10, per: 'month' }, { remaining: 110 })
+  const take = () =>
+    expect(200, 'POST /v1/quotas/q/take', { key: 'acme', cost: 50 }, { taken: 50 }, { 'idempotency-key': 'k' })
+  const { takenAtMs } = (await take().then(take)).json
+  await expect(200, 'POST /v1/quotas/q/settle', { key: 'acme', reserved: 50, actual: 20, takenAtMs }, { remaining: 90 })
+  await expect(429, 'POST /v1/quotas/q/take', { key: 'acme', cost: 91, waitMs: 600_000 }, { exhausted: ['month'] })
+  const row = { key: 'acme', per: 'month', used: 20, granted: 10, start: '2026-12-04T15:00:00.000Z' }
+  await expect(200, 'GET /v1/quotas/q/keys?window=current&per=month', null, { usage: [row], next: null })
+  await expect(200, 'GET /v1/quotas/q/activity', null, { takes: { denied: 1 } })
+
+  await expect(200, 'PUT /v1/leases/a', { holder: 'host-1', ttlMs: DAY_MS, waitForever: true })
+  await expect(200, 'GET /v1/leases?holder=host&order=age', null, { leases: [{ name: 'a', heldSince: /^2026-12-16/ }] })
+  await expect(200, 'GET /v1/leases/a/waiters', null, { waiters: [], count: 0 })
+  await expect(200, 'GET /v1/history?type=lease&order=newest', null, { events: [{ type: 'granted' }] })
+  await expect(200, 'GET /v1/cluster/history', null, { events: Array })
 })

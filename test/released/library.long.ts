@@ -2,14 +2,7 @@
  * Backward compatibility of the client library: the functions, options and fields that a release documented. Compiling
  * this file checks the types, and running it checks the behavior. If it fails, fix the library, not this file.
  */
-import {
-  createClient,
-  type LeaseEvent,
-  LeaseHeldError,
-  LeaseholdError,
-  LeaseLostError,
-  NotTransferredError,
-} from '@leasehold/client'
+import type { LeaseEvent, PoolWish, QuotaWish } from '@leasehold/client'
 import {
   createFence,
   FencedError,
@@ -18,26 +11,33 @@ import {
   memoryFenceStore,
   sqlFence,
 } from '@leasehold/client/fence'
-import { rateLimitHeaders, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
+import {
+  addressKey,
+  rateLimitFetch,
+  rateLimitHeaders,
+  rateLimitHook,
+  rateLimitMiddleware,
+} from '@leasehold/client/ratelimit'
 import { createTestCluster } from '@leasehold/client/testing'
 import t from '#tap'
-import { scratch, serving } from '../support/process.js'
+import { HANG_MS, waitFor } from '../support/until.js'
+import { program, releasedLibrary } from './clients.js'
+import { RELEASES } from './releases.js'
+import { DAY_MS, request } from './workload.js'
 
-t.setTimeout(300_000)
-
-t.test('leases', async (t) => {
-  const { url } = await serving(t, scratch(t))
+program('0.1.0', 'leases', async (t, { library, url }) => {
+  const { createClient, LeaseHeldError, LeaseholdError, LeaseLostError, NotTransferredError } = library
   const stop = new AbortController()
   const { signal } = stop
-  const client = createClient({ endpoints: [url], name: 'billing', holder: 'host-1', drift: 0.02, timeout: '20s' })
-  const other = createClient({ endpoints: [url], name: 'other' })
+  const client = createClient({ endpoints: [url], name: 'billing', holder: 'host-1', drift: 0.02, timeout: '2m' })
+  const other = createClient({ endpoints: [url], name: 'other', timeout: '2m' })
   await client.ready()
 
-  const options = { ttl: '1m', wait: 0, priority: 1, holder: 'host-1', lockDelay: '0ms', meta: 'm', signal } as const
+  const options = { ttl: '1h', wait: 0, priority: 1, holder: 'host-1', lockDelay: '0ms', meta: 'm', signal } as const
   const lease = await client.acquire('a/b', options)
-  t.match(lease, { name: 'a/b', holder: 'host-1', ttlMs: 60_000, meta: 'm', lost: null })
+  t.match(lease, { name: 'a/b', holder: 'host-1', ttlMs: 3_600_000, meta: 'm', lost: null })
   t.type(lease.token, 'number')
-  t.ok(lease.remainingMs() > 50_000)
+  t.ok(lease.remainingMs() > 3_000_000)
   lease.assert()
   lease.assert('1s')
   await lease.ensure()
@@ -54,14 +54,14 @@ t.test('leases', async (t) => {
   t.ok(refused.remainingMs > 0)
 
   const seen = await client.get('a/b', { maxAge: '1s', maxStale: '1s' })
-  t.match(seen, { name: 'a/b', token: lease.token, state: 'held', waiters: 0, ttlMs: 60_000, meta: 'm' })
+  t.match(seen, { name: 'a/b', token: lease.token, state: 'held', waiters: 0, ttlMs: 3_600_000, meta: 'm' })
   t.match(await client.list({ prefix: 'a/', limit: 10 }), { leases: [{ name: 'a/b' }], next: null })
   t.equal((await client.resume('a/b', lease.token)).token, lease.token)
 
   const missed = await lease.transfer('nobody').catch((error) => error)
   t.ok(missed instanceof NotTransferredError)
   const { kept } = missed
-  const waits = other.acquire('a/b', { wait: '1m', holder: 'host-2' })
+  const waits = other.acquire('a/b', { ttl: '1h', wait: '10m', holder: 'host-2' })
   while ((await client.get('a/b'))?.waiters !== 1) await new Promise((go) => setTimeout(go, 20))
   t.equal(await kept.handover({ drain: '1s', to: 'host-2' }), true)
   const taken = await waits
@@ -79,12 +79,10 @@ t.test('leases', async (t) => {
   await Promise.all([client.close(), other.close()])
 })
 
-t.test('withLease, lead, history and watch', async (t) => {
-  const { url } = await serving(t, scratch(t))
-  const client = createClient({ endpoints: [url] })
-  t.equal(await client.withLease('c', { ttl: '10s' }, async (held) => held.name), 'c')
+program('0.1.0', 'withLease, lead, history and watch', async (t, { client }) => {
+  t.equal(await client.withLease('c', { ttl: '1h' }, async (held) => held.name), 'c')
   let rounds = 0
-  await client.lead('d', { ttl: '5s', min: '1s', onError: t.error }, async () => (++rounds < 3 ? 'again' : 'stop'))
+  await client.lead('d', { ttl: '1h', min: '1s', onError: t.error }, async () => (++rounds < 3 ? 'again' : 'stop'))
   t.equal(rounds, 3)
 
   const events: string[] = []
@@ -93,24 +91,25 @@ t.test('withLease, lead, history and watch', async (t) => {
   t.same(events, ['granted', 'released'])
   const changes = client.watch({ prefix: 'e' })
   const change = changes.next()
-  await new Promise((go) => setTimeout(go, 200))
-  const last = await client.acquire('e')
+  await waitFor('the watch has started', () => changes.cursor)
+  const last = await client.acquire('e', { ttl: '1h' })
   const event = (await change).value as LeaseEvent
   t.match(event, { type: 'granted', name: 'e', token: last.token, cursor: changes.cursor })
   t.equal(await last.release(), true)
   t.equal(await last.release(), true)
-  await client.close()
 })
 
-t.test('quotas', async (t) => {
-  const { url } = await serving(t, scratch(t))
-  const client = createClient({ endpoints: [url] })
+program('0.1.0', 'quotas', async (t, { client }) => {
   await client.setQuota('all', { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] })
-  await client.setQuota('api', { bandwidths: [{ tokens: 10, perMs: 60_000 }], parent: 'all', weight: 2 })
-  await client.setQuota('each', { bandwidths: [{ tokens: 5, perMs: 60_000 }], perKey: true })
+  const version = await client.setQuota('api', {
+    bandwidths: [{ tokens: 10, perMs: DAY_MS }],
+    parent: 'all',
+    weight: 2,
+  })
+  await client.setQuota('each', { bandwidths: [{ tokens: 5, perMs: DAY_MS }], perKey: true })
   t.match(await client.getQuota('api'), {
     name: 'api',
-    version: 2,
+    version,
     parent: 'all',
     weight: 2,
     available: 10,
@@ -134,11 +133,11 @@ t.test('quotas', async (t) => {
   const quota = client.quota('api')
   t.equal(client.quota('api'), quota)
   t.match(quota.tryTake(), { ok: false, reason: 'cold', retryAfterMs: Number })
-  t.match(await quota.take(2, { timeout: '5s' }), { taken: 2, how: 'exact' })
+  t.match(await quota.take(2, { timeout: '2m' }), { taken: 2, how: 'exact' })
   quota.giveBack(1)
   t.type(quota.peek(), 'number')
   t.match(quota.counts, { shadow: 0, unavailable: 0 })
-  const late = await quota.take(10, { timeout: 100 }).catch((error) => error)
+  const late = await quota.take(10, { timeout: '2m' }).catch((error) => error)
   t.equal(late.code, 'QUOTA_EXCEEDED')
   await quota.close()
   t.match(await client.topKeys('each', 5), { keys: [{ key: 'acme' }], totalPerS: Number })
@@ -146,10 +145,9 @@ t.test('quotas', async (t) => {
   const key = (request: { headers: Record<string, unknown> }) => String(request.headers['x-customer'])
   t.type(rateLimitMiddleware(client, 'each', { key, skip: () => false, whenUnavailable: 'allow' }), 'function')
   await client.deleteQuota('api')
-  await client.close()
 })
 
-t.test('fences and the in-memory test cluster', async (t) => {
+t.test('0.1.0: fences and the in-memory test cluster', async (t) => {
   const fence = createFence(memoryFenceStore())
   await fence.check('ledger', 5)
   await t.rejects(fence.check('ledger', 4), FencedError)
@@ -166,4 +164,139 @@ t.test('fences and the in-memory test cluster', async (t) => {
   await cluster.advance(10_000)
   t.equal(lease.remainingMs(), 0)
   t.equal(lease.lost, 'expired')
+})
+
+const slow = (burst: number) => ({ bandwidths: [{ tokens: 1, perMs: DAY_MS, burst }] })
+
+program('0.2.0', 'plans and reservations', async (t, { library, client }) => {
+  const wish: QuotaWish = { ...slow(100), perKey: true, plans: { pro: slow(1_000) } }
+  await client.setQuota('plans', wish, { criticality: 'critical' })
+  t.match(await client.admit('plans', 'globex', 200, { plan: 'pro' }), { admitted: true, remaining: 800 })
+  await t.rejects(client.admit('plans', 'acme', 200), library.NeverAdmittedError)
+  await client.setKeyPlan('plans', 'acme', 'pro')
+  await (await client.quota('plans').reserve(50, { key: 'acme' })).settle(20)
+  t.match(await client.getKey('plans', 'acme'), { remaining: 980, limit: 1_000 })
+  t.match(await client.resetKey('plans', 'acme'), { remaining: 1_000 })
+})
+
+program('0.2.0', 'pools', async (t, { client, url }) => {
+  for (const kind of ['stateless', 'isolated'] as const) {
+    const wish: PoolWish = { class: kind, shardSize: 2, settleMs: 0 }
+    await client.setPool(kind, wish, { ifVersion: 0 })
+    await t.rejects(client.setPool(kind, wish, { ifVersion: 0 }), { code: 'VERSION_CHANGED' })
+    const pool = client.pool(kind)
+    const worker = await pool.join('w0', { zone: 'a', weight: 2, ttl: '1h' })
+    for (const id of ['w1', 'w2', 'w3']) await pool.join(id, { zone: 'b', ttl: '1h' })
+    await worker.checkIn()
+    await pool.ready()
+    const { version } = (await client.getPool(kind))!
+    await waitFor('the map is current', () => pool.version === version)
+    const { workers } = kind === 'isolated' ? await pool.assign('acme') : pool.shardOf('acme')
+    t.equal(workers.length, 2)
+    t.match(await request(url, 'GET', `/v1/pools/${kind}/shards/acme`), { workers: workers.map(({ id }) => id) })
+    t.match(await pool.find('acme'), { workers })
+    if (kind === 'isolated') await pool.free('acme')
+    await worker.leave()
+    t.match(await client.getPool(kind), { name: kind, shardSize: 2 })
+    t.match(await client.listPools({ prefix: kind }), { pools: [{ name: kind }], next: null })
+    t.equal(await client.deletePool(kind), true)
+  }
+})
+
+program('0.3.0', 'semaphores and groups of leases', async (t, { library, client, url }) => {
+  await using other = library.createLeaseClient({ endpoints: [url], timeout: HANG_MS })
+  const first = await other.acquire('exports', { slots: 2, ttl: '1h' })
+  const group = await client.acquireAll(['ledger', { name: 'exports', slots: 2 }], { ttl: '1h' })
+  t.match(group.leases, [{ name: 'ledger' }, { slot: 1, slots: 2 }])
+  t.equal(await other.tryAcquire('exports', { slots: 2, holder: 'third' }), null)
+  t.equal(await client.revoke('exports', { token: first.token }), first.token)
+  t.match(await client.get('exports'), { holders: [{ slot: 1 }] })
+  await group.ensure()
+  await group.release()
+  t.equal(await client.get('ledger'), null)
+})
+
+program('0.3.0', 'pauses and blocks', async (t, { client }) => {
+  await client.setQuota('upstream', { ...slow(10), perKey: true })
+  const quota = client.quota('upstream')
+  await quota.pause('1h')
+  t.match(await client.admit('upstream', 'acme'), { admitted: false, reason: 'paused' })
+  await quota.resume()
+  await quota.block('acme', '1h')
+  t.match(await client.check('upstream', 'acme'), { admitted: false, reason: 'blocked' })
+  await quota.unblock('acme')
+  t.match(await quota.take(2, { key: 'acme' }), { taken: 2 })
+})
+
+program('0.3.0', 'routing and serving', async (t, { library, client }) => {
+  await client.setPool('routed', { shardSize: 1, settleMs: 0, metaBytesMax: 32, sizedTenantsMax: 1 })
+  const pool = client.pool('routed')
+  for (const id of ['w1', 'w2']) await pool.join(id, { meta: `${id}:80`, takeover: true, ttl: '1h' })
+  await pool.setShardSize('acme', 2)
+  await pool.cordon('w1')
+  await pool.ready()
+  await waitFor('the map has the size and the cordon', () => pool.shardOf('acme').workers[1]?.state === 'cordoned')
+  t.equal(await pool.route('acme', ({ meta }) => meta, { attempts: 2 }), 'w2:80')
+  await t.rejects(
+    pool.route('acme', () => Promise.reject(new Error('down'))),
+    library.ShardUnavailableError,
+  )
+  await pool.uncordon('w1')
+  let drained = false
+  const drain = () => {
+    drained = true
+  }
+  await pool.serve('w3', () => 'stop', { ttl: '1h', grace: 0, keepPlace: true, drain })
+  t.ok(drained)
+})
+
+program('0.4.0', 'withLeases, renewFor and unlimited waits', async (t, { client }) => {
+  const first = await client.acquire('x', { ttl: '1h', holder: 'first' })
+  const options = { ttl: '1h', wait: Infinity, renewFor: '2h' } as const
+  const names = client.withLeases(['y', 'x'], options, ({ leases }) => leases.map(({ name }) => name))
+  await waitFor('the acquire is queued', async () => (await client.get('x'))?.waiters === 1)
+  await first.finish()
+  t.same(await names, ['y', 'x'])
+})
+
+program('0.4.0', 'allowances', async (t, { client }) => {
+  await client.setQuota('metered', {
+    perKey: true,
+    bandwidths: ['500/m'],
+    allowances: ['100/month'],
+    timeZone: 'Asia/Tokyo',
+  })
+  await client.setKeyAnchor('metered', 'acme', 5)
+  await (await client.quota('metered').reserve(50, { key: 'acme' })).settle(20)
+  for (let i = 0; i < 2; i++) await client.grantTokens('metered', 'acme', 10, { per: 'month', idempotencyKey: 'order' })
+  t.match(await client.admit('metered', 'acme', 5, { wait: '1m' }), { admitted: true, remaining: 85 })
+  t.match(await client.admit('metered', 'acme', 86), { admitted: false, remaining: 85, limit: 110 })
+  const row = { key: 'acme', used: 25, granted: 10, startMs: Date.parse('2026-12-05T00:00:00+09:00') }
+  t.match(await client.listUsage('metered', { window: 'current', per: 'month' }), { usage: [row], next: null })
+})
+
+t.test('0.3.0: middleware for fetch handlers', async (t) => {
+  await using cluster = await createTestCluster()
+  const client = cluster.client()
+  await cluster.until(client.setQuota('web', { ...slow(1), perKey: true }))
+  const handle = rateLimitFetch(client, 'web', { key: () => addressKey('192.0.2.1') })(() => new Response('hello'))
+  for (const status of [200, 429])
+    t.equal((await cluster.until(handle(new Request('http://localhost/')))).status, status)
+})
+
+t.test('the library has every export and method that a release had', async (t) => {
+  const methodsOf = (prototype: object | null | undefined): string[] =>
+    prototype ? [...Object.getOwnPropertyNames(prototype), ...methodsOf(Object.getPrototypeOf(prototype))] : []
+  const namesOf = (library: object) =>
+    Object.entries(library).flatMap(([name, value]) => [
+      name,
+      ...methodsOf(value.prototype).map((one) => `${name}.${one}`),
+    ])
+  const present = new Set(namesOf(await import('@leasehold/client')))
+  for (const release of RELEASES)
+    t.same(
+      namesOf(releasedLibrary(release)).filter((name) => !present.has(name)),
+      [],
+      release.version,
+    )
 })

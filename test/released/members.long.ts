@@ -6,17 +6,18 @@ import type { Format3State } from './format3-workload.js'
 import {
   assertSameFormat3State,
   assertSameFormat4State,
+  assertSameFormat5State,
   assertSameState,
   assertUsable,
   type Format4Data,
+  type Format5Data,
   ReleasedData,
 } from './released-data.js'
 import { ADMIN_KEY, type State } from './workload.js'
 
-t.setTimeout(300_000)
-
 async function restart(t: Test, released: ReleasedData): Promise<string> {
-  const cluster = new ProcessCluster(t)
+  const clock = released.clock(t)
+  const cluster = new ProcessCluster(t, { env: () => clock })
   cluster.headers = { authorization: `Bearer ${ADMIN_KEY}` }
   const names = ['n1', 'n2', 'n3']
   await cluster.plan(...names)
@@ -42,5 +43,12 @@ t.test('three members of 0.3.0 that were killed together', async (t) => {
   const released = new ReleasedData<Format4Data>(4)
   const url = await restart(t, released)
   await assertSameFormat4State(t, url, released.seen.members)
+  await assertUsable(t, url, released.seen.members)
+})
+
+t.test('three members of 0.4.0 that were killed together', async (t) => {
+  const released = new ReleasedData<Format5Data>(5)
+  const url = await restart(t, released)
+  await assertSameFormat5State(t, url, released.seen.members)
   await assertUsable(t, url, released.seen.members)
 })

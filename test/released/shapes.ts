@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { unpack } from '@leasehold/protocol'
+import { decodeCommands, formatOf, INTERNAL_OP, unpack } from '@leasehold/protocol'
 import { LevelDisk } from '#server/leveldb/disk.js'
 import { decodeIdentity } from '#server/storage/format/identity.js'
 import { KIND } from '#server/storage/format/key-layout.js'
@@ -15,7 +15,7 @@ import { readEntry } from '#server/storage/log/entries.js'
 const BOUNDS = { depthMax: 4, itemsMax: 1_000_000 }
 const KEYS_CHECKSUM_BYTES = 4
 /** Tables whose rows are lists of any length. */
-const LISTS = new Set(['configuration', 'renewals', 'endings'])
+const LISTS = new Set(['configuration', 'renewals', 'endings', 'takes', 'adjustments', 'grants'])
 
 const fieldsOf = (bytes: Uint8Array): readonly unknown[] => unpack(bytes, 0, bytes.length, BOUNDS)
 
@@ -37,7 +37,8 @@ function shapeOfFile(directory: string, name: string): string {
   if (name === 'side') return `file side of ${statSync(path).size} bytes`
   if (!name.startsWith('keys-')) return `file ${name}`
   const fields = fieldsOf(readFileSync(path).subarray(0, -KEYS_CHECKSUM_BYTES))
-  return `file keys-N of version ${fields[0]} with ${fields.length - 4 * Number(fields[4])} fields besides its tables`
+  const tableFields = (fields[0] === 2 ? 4 : 6) * Number(fields[4])
+  return `file keys-N of version ${fields[0]} with ${fields.length - tableFields} fields besides its tables`
 }
 
 function shapesOfRow(key: Uint8Array, value: Uint8Array): string[] {
@@ -51,6 +52,15 @@ function shapesOfRow(key: Uint8Array, value: Uint8Array): string[] {
   if (key[1] === KIND.segment)
     return [record, ...decodeSegmentRow(key, value).events.map(({ type }) => `event ${type}`)]
   if (key[1] !== KIND.entry) return [record]
-  const commands = fieldsOf(readEntry(payload).commands) as readonly (readonly unknown[])[]
-  return [record, ...commands.map((fields) => `command ${fields[0]} with ${fields.length} fields`)]
+  return [record, ...shapesOfCommands(readEntry(payload).commands)]
+}
+
+/** The length of an allocation depends on how many draws happened to arrive together. */
+function shapesOfCommands(bytes: Uint8Array): string[] {
+  const fields = fieldsOf(bytes) as readonly (readonly unknown[])[]
+  return decodeCommands(bytes).map((command, at) =>
+    command.op === INTERNAL_OP.allocate
+      ? `allocation of format ${formatOf(command)}`
+      : `command ${command.op} with ${fields[at]!.length} fields`,
+  )
 }

@@ -18,12 +18,26 @@ export interface State {
 export type Body = Record<string, unknown>
 
 /** Sends a request as the administrator and returns the JSON body. Rejects unless the status is 2xx. */
-export async function request(url: string, method: string, path: string, body?: Body, key?: string): Promise<Body> {
-  const headers: Record<string, string> = { 'leasehold-client': 'keeper', authorization: `Bearer ${ADMIN_KEY}` }
+export async function request(
+  url: string,
+  method: string,
+  path: string,
+  body?: Body,
+  key?: string,
+  more: Record<string, string> = {},
+): Promise<Body> {
+  const headers: Record<string, string> = {
+    'leasehold-client': 'keeper',
+    authorization: `Bearer ${ADMIN_KEY}`,
+    ...more,
+  }
   if (body !== undefined) headers['content-type'] = 'application/json'
   if (key !== undefined) headers['idempotency-key'] = key
   const response = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })
   const json = (await response.json()) as Body
+  // A busy machine can cause both, and neither is executed.
+  if (json.code === 'OVERLOADED' || json.code === 'NO_QUORUM')
+    return pause(100).then(() => request(url, method, path, body, key, more))
   if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(json)}`)
   return json
 }
@@ -48,7 +62,7 @@ export async function runWorkload(url: string, settleMs = 7_000): Promise<void> 
   await request(url, 'PUT', lease('expired'), { holder: 'host-2', ttlMs: 100 })
 
   const given = await request(url, 'PUT', lease('transferred'), held)
-  const next = request(url, 'PUT', lease('transferred'), { holder: 'host-3', ttlMs: DAY_MS, waitMs: 60_000 })
+  const next = request(url, 'PUT', lease('transferred'), { holder: 'host-3', ttlMs: DAY_MS, waitMs: 600_000 })
   while ((await request(url, 'GET', lease('transferred'))).waiters !== 1) await pause(20)
   await request(url, 'POST', `${lease('transferred')}/transfer`, { token: given.token, to: 'host-3' })
   await request(url, 'POST', `${lease('transferred')}/renew`, { token: (await next).token })

@@ -4,27 +4,50 @@
  *
  * FOLDER receives the data directories of a stopped server, a killed server and three members that were killed
  * together, plus a backup and the state that each of them served. From format 4, it also receives the directories of
- * etcd (which must be on the PATH) and of two members on it, all killed together.
+ * etcd (which must be on the PATH) and of two members on it, all killed together. From format 5, the servers' clocks
+ * start four minutes before the end of a month, and they store the keys of a JWT issuer.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { generateKeyPairSync } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
+import { killAtExit } from '../chaos/exit-hooks.js'
+import { clockAt } from './clock.js'
 import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
 import { format4StateAt, useControls } from './format4-workload.js'
+import { format5StateAt, MONTH_START_MS, useAllowances, useFormat5Changes } from './format5-workload.js'
 import { ADMIN_KEY, runWorkload, type State, stateAt } from './workload.js'
 
-const [checkout, folder, format] = process.argv.slice(2)
-if (checkout === undefined || folder === undefined || !['2', '3', '4'].includes(format ?? ''))
-  throw new Error('usage: write.js CHECKOUT FOLDER 2|3|4')
+const [checkout, folder] = process.argv.slice(2)
+const format = Number(process.argv[4])
+if (checkout === undefined || folder === undefined || ![2, 3, 4, 5].includes(format))
+  throw new Error('usage: write.js CHECKOUT FOLDER 2|3|4|5')
 const command = resolve(checkout, 'node_modules/.bin/leasehold')
 const target = resolve(folder)
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
 mkdirSync(target, { recursive: true })
+
+const MONTH_LEFT_MS = 240_000
+const clock = format >= 5 ? clockAt(MONTH_START_MS - MONTH_LEFT_MS, scratch) : {}
+const monthEnded = sleep(MONTH_LEFT_MS + 2_000, undefined, { ref: false })
+const issuerFlags = format >= 5 ? await startIssuer() : []
+
+/** Serves a key set until this process exits, and returns the flags that make a server fetch it. */
+async function startIssuer(): Promise<string[]> {
+  const keys = [generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' })]
+  const server = createServer((_, response) => response.end(JSON.stringify({ keys })))
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening')
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  return ['--jwt-keys', url, '--jwt-issuer', url, '--jwt-audience', 'leasehold']
+}
 
 interface Member {
   readonly url: string
@@ -33,7 +56,9 @@ interface Member {
 
 async function serve(name: string, listen: number, more: readonly string[] = []): Promise<Member> {
   const flags = ['--data', join(scratch, name), '--listen', `127.0.0.1:${listen}`, '--log-level', 'error', ...more]
-  const child = spawn(process.execPath, [command, 'serve', ...flags], { stdio: 'inherit' })
+  const env = { ...process.env, ...clock }
+  const child = spawn(process.execPath, [command, 'serve', ...flags, ...issuerFlags], { stdio: 'inherit', env })
+  killAtExit(child)
   return { url: `http://127.0.0.1:${listen}`, child }
 }
 
@@ -67,7 +92,7 @@ function pack(name: string, from = scratch): void {
 
 /** Runs the workload of the format at one member, and returns the state as another one serves it. */
 async function fill(url: string, readUrl = url): Promise<State> {
-  if (format === '2') {
+  if (format === 2) {
     await runWorkload(url)
     return stateAt(readUrl)
   }
@@ -77,16 +102,18 @@ async function fill(url: string, readUrl = url): Promise<State> {
 }
 
 async function fillRest(url: string, readUrl: string): Promise<State> {
-  // First, because per-key usage reaches the disk only every 10 s.
+  if (format >= 5) await useAllowances(url, monthEnded).then(() => useFormat5Changes(url))
+  // Early, because per-key usage reaches the disk only every 10 s.
   await useKeys(url)
-  if (format === '4') await useControls(url)
+  if (format >= 4) await useControls(url)
   await runWorkload(url, 15_000)
-  const controls = format === '4' ? await format4StateAt(readUrl) : {}
-  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls)
+  const controls = format >= 4 ? await format4StateAt(readUrl) : {}
+  const records = format >= 5 ? await format5StateAt(readUrl) : {}
+  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls, records)
 }
 
 function run(...args: string[]): void {
-  const env = format === '2' ? process.env : { ...process.env, LEASEHOLD_CREDENTIAL: ADMIN_KEY }
+  const env = format === 2 ? process.env : { ...process.env, ...clock, LEASEHOLD_CREDENTIAL: ADMIN_KEY }
   execFileSync(process.execPath, [command, ...args], { stdio: 'inherit', env })
 }
 
@@ -127,10 +154,21 @@ async function writeOnEtcd(): Promise<State> {
   const etcd = await EtcdCluster.start()
   try {
     const members: Member[] = []
-    for (const [at, name] of ['m1', 'm2'].entries()) {
+    const start = async (name: string, at: number): Promise<void> => {
       const flags = ['--name', name, '--etcd', etcd.endpoints.join(), '--peer-listen', `127.0.0.1:${ports[2 + at]}`]
-      members.push(await serve(name, ports[at]!, flags))
+      members[at] = await serve(name, ports[at]!, flags)
       await waitUntilReady(members[at]!)
+    }
+    await start('m1', 0)
+    await start('m2', 1)
+    if (format >= 5) {
+      // A slow etcd makes the leader extend offers.
+      etcd.nodes[0]!.signal('SIGSTOP')
+      await sleep(2_000)
+      etcd.nodes[0]!.signal('SIGCONT')
+      // A member that stops marks its registration.
+      await end(members[1]!, 'SIGTERM')
+      await start('m2', 1)
     }
     const state = await fillRest(members[1]!.url, members[0]!.url)
     await Promise.all([...members.map((member) => end(member, 'SIGKILL')), etcd.nodes[0]!.kill()])
@@ -147,7 +185,7 @@ try {
     writeSingleServer('stopped', 'SIGTERM'),
     writeSingleServer('killed', 'SIGKILL'),
     writeCluster(),
-    format === '4' ? writeOnEtcd() : undefined,
+    format >= 4 ? writeOnEtcd() : undefined,
   ])
   writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members, etcd })))
 } finally {

@@ -1,22 +1,16 @@
-/**
- * Checks a released client against a server of this checkout whose quotas have allowances. Usage, with built checkouts
- * of releases: `node test/dist/released/allowances.js CHECKOUT...`.
- */
-import { join, resolve } from 'node:path'
-import { pathToFileURL } from 'node:url'
+/** Released clients that predate allowances can use a quota that has some, and never erase them. */
 import { createClient } from '@leasehold/client'
+import { ALLOWANCE_FORMAT } from '@leasehold/protocol'
 import t from '#tap'
-import { scratch, serving } from '../support/process.js'
+import { HANG_MS } from '../support/until.js'
+import { releasedLibrary } from './clients.js'
+import { servingAtMidMonth } from './clock.js'
+import { RELEASES } from './releases.js'
 
-const checkouts = process.argv.slice(2)
-if (checkouts.length === 0) throw new Error('usage: allowances.js CHECKOUT...')
-
-for (const checkout of checkouts) {
-  t.test(`the client in ${checkout}`, { timeout: 300_000 }, async (t) => {
-    const library = await import(pathToFileURL(join(resolve(checkout), 'client/dist/index.js')).href)
-    const served = await serving(t, scratch(t))
-    const options = { endpoints: [served.url], timeout: '30s' } as const
-    const [current, released] = [createClient(options), (library.createClient as typeof createClient)(options)]
+for (const release of RELEASES.filter(({ format }) => format < ALLOWANCE_FORMAT)) {
+  t.test(`the client of ${release.version}`, async (t) => {
+    const options = { endpoints: [(await servingAtMidMonth(t)).url], timeout: HANG_MS }
+    const [current, released] = [createClient(options), releasedLibrary(release).createClient(options)]
     t.teardown(async () => {
       await Promise.all([current.close(), released.close()])
     })

@@ -1,0 +1,44 @@
+/**
+ * Runs a release's programs as their users do after upgrading the servers: with this version's client library, and with
+ * the library of each release that had what they use.
+ */
+import { writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import * as current from '@leasehold/client'
+import t, { type Test } from '#tap'
+import { HANG_MS } from '../support/until.js'
+import { servingAtMidMonth } from './clock.js'
+import { type Release, releasedText, releasesSince } from './releases.js'
+
+type Library = typeof current
+
+export interface Setup {
+  readonly library: Library
+  readonly url: string
+  /** A client of `library`, which is closed when the test ends. */
+  readonly client: current.Client
+}
+
+/** Inside the repository, where a released library finds its dependencies. */
+const folder = t.testdir()
+/** The programs that use the same library share a server. */
+const urls = new Map<Library, string>()
+
+export function releasedLibrary({ version, format }: Release): Library {
+  const file = join(folder, `${version}.cjs`)
+  writeFileSync(file, releasedText(format, 'client.cjs'))
+  return createRequire(file)(file)
+}
+
+export function program(since: Release['version'], name: string, run: (t: Test, setup: Setup) => Promise<void>): void {
+  for (const release of [null, ...releasesSince(since)]) {
+    t.test(`${since}: ${name}, with the library of ${release?.version ?? 'this version'}`, async (test) => {
+      const library = release === null ? current : releasedLibrary(release)
+      const url = urls.get(library) ?? (await servingAtMidMonth(t)).url
+      urls.set(library, url)
+      await using client = library.createClient({ endpoints: [url], timeout: HANG_MS })
+      await run(test, { library, url, client })
+    })
+  }
+}

@@ -1,0 +1,74 @@
+/** Clients that were generated from a release's OpenAPI document keep working, also if they are generated again. */
+import t from '#tap'
+import { scratch, serving } from '../support/process.js'
+import { breaksBetween, type Document } from './openapi-breaks.js'
+import { RELEASES, releasedText } from './releases.js'
+
+/** Changes that the release of `format` made, and on which its own clients depend. Add no more. */
+const RELEASED_CHANGES = [
+  // One Problem type describes all errors. Each code still has its fields (http.long.ts).
+  {
+    format: 4,
+    pattern: /problem\+json (holder|remainingMs|meta|replayed|token|reason|remaining|limit|resetMs) became optional$/,
+  },
+  // A redirect never had a body.
+  { format: 4, pattern: / 307 application\/json is gone$/ },
+  // A plan may have only allowances. The maximum was always enforced.
+  {
+    format: 5,
+    pattern: / plans values bandwidths changed its (minItems from 1 to undefined|maxItems from undefined to 4)$/,
+  },
+  // The document has these types under both names.
+  { format: 5, pattern: / changed its name from \S+\/List(Lease|Quota)sResponse to \S+\/\1Page$/ },
+]
+
+t.test("the document is compatible with each release's", async (t) => {
+  const served = await serving(t, scratch(t))
+  const document = (await (await fetch(`${served.url}/openapi.json`)).json()) as Document
+  for (const { version, format } of RELEASES) {
+    const isNew = (found: string) => !RELEASED_CHANGES.some((one) => one.format > format && one.pattern.test(found))
+    t.same(breaksBetween(JSON.parse(releasedText(format, 'openapi.json')), document).filter(isNew), [], version)
+  }
+})
+
+t.test('the comparison finds each kind of break, and allows additions', async (t) => {
+  const { paths, components } = JSON.parse(releasedText(5, 'openapi.json'))
+  const before = { paths: { lease: { put: paths['/v1/leases/{name}'].put } }, components }
+  /** Sets the value at a path that starts at the operation or at a schema. Undefined removes it. */
+  const breaksAfter = (path: string, value: unknown): string => {
+    const after = structuredClone(before)
+    const keys = path.split('.')
+    const root = keys[0] === 'put' ? after.paths.lease : after.components.schemas
+    keys.slice(0, -1).reduce((object, key) => object[key], root)[keys.at(-1)!] = value
+    return breaksBetween(before, after).join('\n')
+  }
+  const NONE = /^$/
+  const changes: [path: string, value: unknown, expected: RegExp][] = [
+    ['put', undefined, /^lease put is gone$/],
+    ['put.operationId', 'lock', /changed its operationId from acquireLease to lock/],
+    ['put.tags', ['locks'], /changed its tag/],
+    ['put.parameters.0.in', 'query', /path name is gone/],
+    ['put.parameters.1.name', 'other', /header leasehold-client is gone/],
+    ['put.parameters.1.required', true, /header leasehold-client became required/],
+    ['put.requestBody', undefined, /body application\/json is gone/],
+    ['put.requestBody.content.application/json.schema', components.schemas.AcquireBody, /changed its name/],
+    ['put.responses.202', undefined, /202 is gone/],
+    ['put.responses.503.headers.Retry-After', undefined, /503 Retry-After is gone/],
+    ['LeasePage', undefined, /^LeasePage is gone$/],
+    ['AcquireBody.properties.meta', undefined, /meta is gone/],
+    ['AcquireBody.properties.ttlMs.maximum', 1_000, /ttlMs changed its maximum/],
+    ['AcquireBody.properties.holder.pattern', '^a', /holder changed its pattern/],
+    ['AcquireBody.properties.holder.enum', ['a'], /holder can no longer be string/],
+    ['AcquireBody.required', ['holder', 'ttlMs'], /ttlMs became required/],
+    ['Problem.required', [], /code became optional/],
+    ['Problem.properties.reason.enum', ['expired'], /reason can no longer be revoked/],
+    ['Problem.properties.title', { anyOf: [{ type: 'string' }, { type: 'null' }] }, /title can now be null/],
+    ['Problem.properties.exhausted.items.type', 'integer', /exhausted items can no longer be string/],
+    ['Problem.properties.token.minimum', 0, /token changed its minimum/],
+    ['AcquireBody.properties.added', { type: 'string' }, NONE],
+    ['AcquireBody.properties.ttlMs.minimum', 1, NONE],
+    ['AcquireBody.required', [], NONE],
+    ['Problem.properties.reason.enum', [...components.schemas.Problem.properties.reason.enum, 'ADDED'], NONE],
+  ]
+  for (const [path, value, expected] of changes) t.match(breaksAfter(path, value), expected, path)
+})

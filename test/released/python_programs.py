@@ -1,0 +1,94 @@
+"""Programs that use what each release of the Python client documented. Usage: python_programs.py URL VERSION."""
+
+import asyncio
+import os
+import sys
+from datetime import timedelta
+from unittest import TestCase
+from wsgiref.util import setup_testing_defaults
+
+import leasehold
+from leasehold import AsyncClient, Client, LeaseHeldError, LeaseLostError, QuotaExceededError
+
+URL, VERSION = sys.argv[1:]
+HANG = 120
+KEY = str(os.getpid())
+raises = TestCase().assertRaises
+
+
+def program_of_0_3_0(client):
+    with client.lease("report", ttl=3600, wait=HANG, priority=1, lock_delay=0, holder="host-1", meta="m") as lease:
+        lease.ensure(2)
+        lease.renew()
+        lease.check()
+        assert lease.valid and lease.token > 0 and lease.remaining > 0
+        with raises(LeaseHeldError) as held:
+            client.acquire("report")
+        assert (held.exception.code, held.exception.retryable) == ("LEASE_HELD", True)
+    raises(LeaseLostError, lease.check)
+    shared = [client.acquire("shared", ttl=3600, slots=2, holder=holder) for holder in "ab"]
+    assert [(one.slot, one.release()) for one in shared] == [(0, True), (1, True)]
+    decisions = ["stop", "again"]
+    client.lead("leader", lambda _: decisions.pop(), ttl=3600)
+    assert not decisions
+
+    api = client.quota("api")
+    api.reserve(50, key=KEY).settle(20)
+    assert api.take(5, key=KEY, wait=HANG).remaining == 75
+    denial = api.try_take(76, key=KEY)
+    assert not denial and denial.retry_after > 0
+    raises(QuotaExceededError, api.take, 76, key=KEY, wait=HANG)
+    assert api.try_take(200, key=KEY, plan="pro")
+    assert [worker.id for worker in client.pool("ingest").shard_of("acme").workers] == ["w1"]
+
+    async def main():
+        async with AsyncClient(URL, timeout=HANG) as client, client.lease("report", ttl=3600) as later:
+            await later.ensure(2)
+            assert later.token > lease.token
+
+    asyncio.run(main())
+
+
+def program_of_0_4_0(client):
+    from leasehold.middleware import WSGIRateLimit
+
+    name = leasehold.lease_name("db migration")
+
+    @client.lease(name, ttl=3600, renew_for=timedelta(hours=2))
+    def migrate():
+        return client.get(name).holder
+
+    assert (migrate(), client.get(name)) == ("billing", None)
+
+    plans = {"pro": {"allowances": "1000/month"}}
+    client.set_quota("metered", per_key=True, allowances="100/month", time_zone="Europe/Berlin", plans=plans)
+    metered = client.quota("metered")
+    metered.set_anchor(KEY, 5)
+    metered.reserve(50, key=KEY).settle(20)
+    for _ in range(2):
+        metered.grant(KEY, 10, per="month", idempotency_key=KEY)
+    assert client.take_all([{"quota": "metered", "key": KEY, "cost": 5}])
+    assert metered.get_key(KEY).remaining == 85
+    assert metered.try_take(86, key=KEY).exhausted
+    assert [(row.used, row.granted) for row in metered.usage("current", per="month") if row.key == KEY] == [(25, 10)]
+    metered.pause(3600)
+    assert not metered.try_take(key=KEY)
+    metered.resume()
+    metered.block(KEY, 3600)
+    assert not metered.try_take(key=KEY)
+    metered.unblock(KEY)
+
+    def app(_environ, start_response):
+        start_response("200 OK", [])
+        return [b"hello"]
+
+    limited = WSGIRateLimit(app, metered, key=lambda _: KEY, cost=lambda _: 50, timeout=HANG)
+    environ, statuses = {}, []
+    setup_testing_defaults(environ)
+    for _ in range(2):
+        list(limited(environ, lambda status, *_: statuses.append(status[:3])))
+    assert statuses == ["200", "429"]
+
+
+with Client(URL, name="billing", timeout=HANG) as client:
+    {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0}[VERSION](client)
