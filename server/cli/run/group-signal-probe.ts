@@ -65,8 +65,9 @@ export class GroupSignalProbe {
     for (const part of [cat, cat.stdin, cat.stdout]) part.on('error', () => undefined)
     cat.once('exit', (_code, signal) => {
       if (signal === null || this.#closed) return
-      this.#killedAtMs.set(signal, performance.now())
       this.#cat = this.#spawn()
+      // After the spawn, which can block for longer than EARLY_EXIT_MS.
+      this.#killedAtMs.set(signal, performance.now())
     })
     return cat
   }
