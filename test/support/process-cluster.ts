@@ -3,11 +3,15 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
-import { inProcess, type Outcome, type Started, scratch, startLeasehold } from './process.js'
+import { inProcess, type Launch, type Outcome, type Started, scratch, startLeasehold } from './process.js'
 import { HANG_MS, waitFor } from './until.js'
 
 /** The longest election timeout that a server accepts, so that a busy machine does not depose a leader. */
 export const STABLE_LEADER = { LEASEHOLD_ELECTION_TIMEOUT: '2s' } as const
+/** The same for `leasehold dev`, whose members inherit its Node flags but not its variables. */
+export const STABLE_DEV: Launch = {
+  nodeFlags: ['--import', `data:text/javascript,Object.assign(process.env,${JSON.stringify(STABLE_LEADER)})`],
+}
 
 export interface ClusterBody {
   readonly clusterId: string
@@ -23,6 +27,7 @@ export interface ClusterBody {
     readonly voter: boolean
     readonly appliedIndex: number | null
     readonly directoryId: string
+    readonly reached: boolean | null
   }[]
 }
 

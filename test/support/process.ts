@@ -4,10 +4,11 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { dispatch } from '@leasehold/server/cli'
 import type { Test } from 'tap'
 import { MAIN } from '#bench/system/main-path.js'
-import { HANG_MS } from './until.js'
+import { HANG_MS, waitFor } from './until.js'
 
 export { MAIN }
 
@@ -132,6 +133,14 @@ export async function untilServing(started: Started, data: string): Promise<Serv
     return started.done
   }
   return { ...started, pid, url, data, end }
+}
+
+/** Waits for `ms` of cluster time, which may lag on a busy machine. It advances only while a lease is held. */
+export async function passClusterTime({ url }: Server, ms: number): Promise<void> {
+  const nowMs = async () => ((await (await fetch(`${url}/v1/cluster`)).json()) as { clusterMs: number }).clusterMs
+  const endMs = (await nowMs()) + ms
+  await sleep(ms)
+  await waitFor(`${ms} ms of cluster time have passed`, async () => (await nowMs()) >= endMs)
 }
 
 const serveArgs = (data: string): string[] => ['serve', '--data', data, '--listen', '127.0.0.1:0']

@@ -1,10 +1,12 @@
 /** `leasehold run` with real processes. Expiry and job control are tested in run.long.ts. */
+
 import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { newKey } from '#server/access/index.js'
 import t from '#tap'
 import { inProcess, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
-import { alivePids, Runs, until } from '../support/runs.js'
+import { waitFor } from '../../support/until.js'
+import { alivePids, Runs } from '../support/runs.js'
 
 let server: Server
 // The tests mostly wait for processes to start.
@@ -55,16 +57,18 @@ t.test('errors about credentials and certificates name flags, not client options
 
 t.test('run exits 75 if the lease is held or the wait is interrupted', async (t) => {
   const holder = runs.start('held', [], 'sleep', '600')
-  await until(() => runs.lease('held'))
+  const queued = (count: number) =>
+    waitFor(`${count} are waiting`, async () => (await runs.lease('held'))?.waiters === count)
+  await queued(0)
   t.match(await runs.start('held', [], 'true').done, { code: 75, err: /held not acquired: held is held by / })
   const waiting = runs.start('held', ['--wait', '1h'], 'true')
-  await until(async () => (await runs.lease('held'))?.waiters === 1)
+  await queued(1)
   waiting.child.kill('SIGTERM')
   t.match(await waiting.done, { code: 75, err: /interrupted by SIGTERM/ })
-  await until(async () => (await runs.lease('held'))?.waiters === 0)
+  await queued(0)
 
   const next = runs.start('held', ['--wait', '1h'], 'echo', 'my turn')
-  await until(async () => (await runs.lease('held'))?.waiters === 1)
+  await queued(1)
   holder.child.kill('SIGTERM')
   t.equal((await holder.done).signal, 'SIGTERM', 'the signal is forwarded, and both processes die of it')
   t.match(await next.done, { code: 0, out: 'my turn\n' })
@@ -95,7 +99,7 @@ t.test('if run is killed, the watchdog authenticates to release the lease', asyn
   writeFileSync(keyFile, key, { mode: 0o600 })
   const { url } = await serving(t, join(folder, 'data'), ['--access-init-file', keyFile])
   const admin = { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: key }
-  await until(async () => (await inProcess(['access', 'key', 'list'], admin)).code === 0)
+  await waitFor('the key works', async () => (await inProcess(['access', 'key', 'list'], admin)).code === 0)
   for (const [name, env] of Object.entries({
     variable: admin,
     file: { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL_FILE: keyFile },
@@ -111,10 +115,10 @@ t.test('if run is killed, the watchdog authenticates to release the lease', asyn
 
 t.test('--at-least keeps the lease after run has exited', async (t) => {
   for (const ttl of ['1s', '1h']) {
-    const name = `minute-${ttl}`
-    t.equal((await runs.start(name, ['--ttl', ttl, '--at-least', '1m'], 'sh', '-c', 'exit 3').done).code, 3)
+    const name = `kept-${ttl}`
+    t.equal((await runs.start(name, ['--ttl', ttl, '--at-least', '30m'], 'sh', '-c', 'exit 3').done).code, 3)
     const { remainingMs = 0 } = (await runs.lease(name)) ?? {}
-    t.ok(remainingMs > 0 && remainingMs <= 60_000, `${remainingMs} ms are left`)
+    t.ok(remainingMs > 0 && remainingMs <= 1_800_000, `${remainingMs} ms are left`)
     t.equal((await runs.start(name, [], 'true').done).code, 75)
     t.match(await runs.start(name, ['--skip-held'], 'echo', 'ran').done, { code: 0, out: '', err: '' })
   }

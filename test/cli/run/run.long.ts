@@ -1,43 +1,65 @@
 /** Slow tests of `leasehold run`: expiring leases, frozen and killed processes, job control. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from '#tap'
-import { inProcess, leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
-import { alivePids, Runs, until } from '../support/runs.js'
+import {
+  inProcess,
+  MAIN,
+  passClusterTime,
+  type Server,
+  scratch,
+  serving,
+  startLeasehold,
+} from '../../support/process.js'
+import { waitFor } from '../../support/until.js'
+import { alivePids, processState, Runs } from '../support/runs.js'
+
+/** For leases that must run out. `run` has several seconds for each renewal. */
+const TTL_MS = 10_000
+const SHORT = ['--ttl', `${TTL_MS}ms`]
 
 let server: Server
+// The tests mostly wait for TTLs to pass.
+t.jobs = 6
 t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
 const runs = new Runs(() => server)
 
-async function clusterMs(): Promise<number> {
-  return ((await (await fetch(`${server.url}/v1/cluster`)).json()) as { clusterMs: number }).clusterMs
-}
+const released = (name: string) => waitFor(`${name} is free`, async () => (await runs.lease(name)) === null)
+const killed = (pid: string | undefined) => waitFor('the command is killed', () => alivePids(pid).length === 0)
+const run = (name: string, flags: string[], ...cmd: string[]) => [
+  process.execPath,
+  MAIN,
+  ...runs.args(name, flags, ...cmd),
+]
 
-/** Starts `run` in its own process group, as a shell with job control does. */
-function asJob(name: string, flags: string[], ...cmd: string[]): { child: ChildProcess; out: () => string } {
-  const args = [MAIN, 'run', name, '--url', server.url, ...flags, '--', ...cmd]
-  const child = spawn(process.execPath, args, { detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
+/** Starts a program in its own process group, as a shell with job control does. */
+function asJob([program, ...args]: string[], env = {}) {
+  const child = spawn(program!, args, {
+    detached: true,
+    stdio: ['pipe', 'pipe', 'ignore'],
+    env: { ...process.env, ...env },
+  })
   let out = ''
   child.stdout.on('data', (text) => {
     out += text
   })
-  return { child, out: () => out }
+  const printed = (pattern: RegExp) => waitFor(`the job prints ${pattern}`, () => pattern.exec(out))
+  return { child, out: () => out, printed, closed: once(child, 'close') }
 }
 
 t.test('run renews the lease while the command is alive, and forwards signals', async (t) => {
   const script = "trap 'echo got USR1; exit 5' USR1; echo ready; while :; do sleep 0.05; done"
-  const ttlMs = 3_000
-  const running = runs.start('long', ['--ttl', `${ttlMs}ms`], 'sh', '-c', script)
+  const running = runs.start('long', SHORT, 'sh', '-c', script)
   await running.waitForOutput('ready')
   const first = await runs.lease('long')
-  const seenMs = await clusterMs()
-  // Use cluster time, which is what expires leases and may lag on a busy machine.
-  while ((await clusterMs()) < seenMs + 3 * ttlMs) await sleep(100)
+  await passClusterTime(server, 3 * TTL_MS)
   t.equal((await runs.lease('long'))?.token, first?.token, 'the same grant, three ttls later')
   running.child.kill('SIGUSR1')
   t.match(await running.done, { code: 5, out: 'ready\ngot USR1\n' })
@@ -45,10 +67,10 @@ t.test('run renews the lease while the command is alive, and forwards signals', 
 })
 
 t.test('leftover processes are killed before the lease is released, except daemons', async (t) => {
-  const script = 'sleep 600 & a=$!; timeout 600 sleep 599 & b=$!; setsid sleep 600 & echo $a $b $!; exit 0'
+  const script = "sleep 600 & a=$!; timeout 600 sleep 599 & b=$!; echo $a $b $(setsid sh -c 'sleep 600 >&2 & echo $!')"
   const running = runs.start('rest', [], 'sh', '-c', script)
   const [, a, b, server] = await running.waitForOutput(/^(\d+) (\d+) (\d+)\n/)
-  await until(async () => (await runs.lease('rest')) === null)
+  await released('rest')
   t.same(alivePids(a, b), [])
   t.same(alivePids(server), [server], 'the daemon has its own session')
   process.kill(Number(server), 'SIGKILL')
@@ -61,10 +83,10 @@ t.test('a command that releases the lease itself keeps running', async (t) => {
   t.match(await running.done, { code: 7, err: '' })
 })
 
-/** Runs a command whose renewals fail, because the server is stopped. */
+/** Runs a command whose renewals fail, because the server is stopped. SIGKILL follows SIGTERM after 4.5 s. */
 async function runWithoutRenewals(t: Test, script: string) {
   const own = await serving(t, join(scratch(t), 'data'))
-  const running = startLeasehold(['run', 'x', '--ttl', '6s', '--url', own.url, '--', 'sh', '-c', script])
+  const running = startLeasehold(['run', 'x', '--ttl', '30s', '--url', own.url, '--', 'sh', '-c', script])
   await running.waitForOutput('ready')
   own.child.kill('SIGSTOP')
   const outcome = await running.done
@@ -84,7 +106,7 @@ t.test('if renewals fail, run sends SIGTERM first, does not kill a command that 
 
 t.test('a command that ignores SIGTERM is killed with its descendants before the lease expires', async (t) => {
   const note = join(scratch(t), 'note')
-  const script = `trap '' TERM; (sleep 30; echo late > ${note}) & echo ready $$ $!; sleep 30; echo late > ${note}`
+  const script = `trap '' TERM; (sleep 600; echo late > ${note}) & echo ready $$ $!; sleep 600; echo late > ${note}`
   const { outcome } = await runWithoutRenewals(t, script)
   t.equal(outcome.code, 76)
   t.match(
@@ -97,58 +119,60 @@ t.test('a command that ignores SIGTERM is killed with its descendants before the
   t.notOk(existsSync(note))
 })
 
-const COUNT = `
-  let count = 0
-  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { count += 1 })
-  console.log('ready', process.pid)
-  setTimeout(() => console.log('signals', count), 3000)`
+const PRINT_SIGNALS = `
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGUSR2']) process.on(signal, () => console.log(signal))
+  console.log('ready')
+  process.stdin.resume()`
 
 t.test('a signal is delivered once, whether it was sent to the group or only to run', async (t) => {
   for (const [name, whole] of Object.entries({ group: true, one: false })) {
-    const { child, out } = asJob(name, [], process.execPath, '-e', COUNT)
-    await until(() => out().includes('ready'))
+    const { child, out, printed, closed } = asJob(run(name, [], process.execPath, '-e', PRINT_SIGNALS))
+    await printed(/ready/)
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       process.kill(whole ? -child.pid! : child.pid!, signal)
-      await sleep(500)
+      await printed(new RegExp(signal))
+      // A duplicate would be forwarded before this signal.
+      child.kill('SIGUSR2')
+      await printed(new RegExp(`${signal}\nSIGUSR2`))
     }
-    await once(child, 'close')
-    t.match(out(), /signals 2\n/, name)
+    child.stdin.end()
+    await closed
+    t.equal(out(), 'ready\nSIGINT\nSIGUSR2\nSIGTERM\nSIGUSR2\n', name)
   }
 })
 
 t.test('a terminal hangup ends the command, unless run was started by nohup', async (t) => {
-  const script = 'echo ready; sleep 2; echo done'
-  const left = asJob('hangup', [], 'sh', '-c', script)
-  await until(() => left.out().includes('ready'))
+  const command = ['sh', '-c', 'echo ready; exec cat']
+  const left = asJob(run('hangup', [], ...command))
+  await left.printed(/ready/)
   process.kill(-left.child.pid!, 'SIGHUP')
-  t.same(await once(left.child, 'close'), [null, 'SIGHUP'])
+  t.same(await left.closed, [null, 'SIGHUP'])
 
-  const kept = spawn('nohup', [process.execPath, MAIN, 'run', 'nohup', '--url', server.url, '--', 'sh', '-c', script], {
-    detached: true,
-    stdio: ['ignore', 'pipe', 'inherit'],
-    env: { ...process.env, _: '/usr/bin/nohup' },
-  })
-  const [first] = await once(kept.stdout!, 'data')
-  t.equal(String(first), 'ready\n')
-  process.kill(-kept.pid!, 'SIGHUP')
-  t.same(await once(kept, 'close'), [0, null])
+  const kept = asJob(['nohup', ...run('nohup', [], ...command)], { _: '/usr/bin/nohup' })
+  await kept.printed(/ready/)
+  process.kill(-kept.child.pid!, 'SIGHUP')
+  kept.child.stdin.end('done\n')
+  t.same([await kept.closed, kept.out()], [[0, null], 'ready\ndone\n'])
 })
 
-t.test('the watchdog ends the command if run is frozen or killed', async (t) => {
-  const script = 'echo $$; while :; do sleep 0.1; done'
-  const frozen = runs.start('frozen', ['--ttl', '3s'], 'sh', '-c', script)
-  const [, one] = await frozen.waitForOutput(/^(\d+)\n/)
+t.test('the watchdog of a frozen run ends the command by its own clock', async (t) => {
+  const own = await serving(t, scratch(t))
+  const frozen = new Runs(() => own).start('frozen', SHORT, 'sh', '-c', 'echo $$; exec sleep 600')
+  const [, pid] = await frozen.waitForOutput(/^(\d+)\n/)
   frozen.child.kill('SIGSTOP')
-  t.equal((await leasehold(['lease', 'acquire', 'frozen', '--wait', '1m', '--url', server.url])).code, 0)
-  t.same(alivePids(one), [], 'the command is gone by the time the next holder has the lease')
-  frozen.child.kill('SIGCONT')
+  // A stopped server cannot report the expiry. watchdog.soak.ts checks that the kill precedes it.
+  own.child.kill('SIGSTOP')
+  await killed(pid)
+  for (const { child } of [own, frozen]) child.kill('SIGCONT')
   t.match(await frozen.done, { code: 76 })
+})
 
-  const killed = runs.start('killed', ['--ttl', '1h'], 'sh', '-c', script)
-  const [, other] = await killed.waitForOutput(/^(\d+)\n/)
-  killed.child.kill('SIGKILL')
-  await until(async () => (await runs.lease('killed')) === null)
-  t.same(alivePids(other), [])
+t.test('the watchdog of a killed run ends the command, and then releases the lease', async (t) => {
+  const running = runs.start('killed', [], 'sh', '-c', 'echo $$; exec sleep 600')
+  const [, pid] = await running.waitForOutput(/^(\d+)\n/)
+  running.child.kill('SIGKILL')
+  await released('killed')
+  t.same(alivePids(pid), [])
 })
 
 t.test('the watchdog of a frozen run follows its own slot, not the oldest holder', async (t) => {
@@ -163,46 +187,51 @@ t.test('the watchdog of a frozen run follows its own slot, not the oldest holder
   await sleep(9_000)
   t.same(alivePids(pid), [pid])
   await inProcess(['lease', 'revoke', 'slots', '--token', token!, '--url', server.url])
-  await until(() => alivePids(pid).length === 0)
+  await killed(pid)
   frozen.child.kill('SIGCONT')
   t.match(await frozen.done, { code: 76 })
 })
 
 t.test('--at-least keeps one slot, whether or not another is free', async (t) => {
   for (const [held, ttl] of ['1h', '1s', '1h'].entries()) {
-    const { code } = await runs.start('kept', ['--slots', '3', '--ttl', ttl, '--at-least', '1m'], 'true').done
-    const kept = (await runs.lease('kept'))?.holders.map(({ remainingMs }) => remainingMs <= 60_000)
+    const { code } = await runs.start('kept', ['--slots', '3', '--ttl', ttl, '--at-least', '30m'], 'true').done
+    const kept = (await runs.lease('kept'))?.holders.map(({ remainingMs }) => remainingMs <= 1_800_000)
     t.same([code, kept], [0, Array(held + 1).fill(true)])
   }
 })
 
-t.test('after Ctrl-Z the command resumes if the lease is still valid, and is killed otherwise', async (t) => {
-  const folder = scratch(t)
-  const run = (ttl: string, script: string) =>
-    `'${process.execPath}' ${MAIN} run z --ttl ${ttl} --url ${server.url} -- sh -c '${script}'`
-  const typed = `set -m
-    ${run('20s', 'echo 1; sleep 1; echo 2; sleep 1; echo 3')} &
-    read line; kill -TSTP %1; sleep 3; echo woken; fg; echo "code $?"
-    ${run('2s', 'echo $$; while :; do sleep 0.1; done')} &
-    read line; kill -TSTP %1; sleep 4; fg; echo "code $?"`
-  writeFileSync(join(folder, 'typed'), typed)
-  const shell = spawn('bash', [join(folder, 'typed')], { stdio: ['pipe', 'pipe', 'ignore'] })
-  let out = ''
-  shell.stdout.on('data', (text) => {
-    out += text
-  })
-  await until(() => out.includes('1\n'))
-  shell.stdin.write('\n')
-  await until(() => /code \d+\n[\s\S]*^\d+\n/m.test(out))
-  shell.stdin.write('\n')
-  await once(shell, 'close')
-  t.match(out, /1\n(2\n)?woken\n[\s\S]*3\ncode 0\n/)
-  t.match(out, /code 76\n$/)
+/** Types Ctrl-Z at a run whose command reads a named pipe, and resolves once both have stopped. */
+async function suspend(t: Test, name: string, flags: string[]) {
+  const pipe = join(scratch(t), 'pipe')
+  execFileSync('mkfifo', [pipe])
+  // `run` forwards SIGUSR2 only once it also handles SIGTSTP.
+  const script = `trap 'echo $$; exec cat ${pipe}' USR2; kill -USR2 $PPID; while :; do sleep 0.05; done`
+  const typed = 'set -m; "$@" & read line; kill -TSTP %1; wait %1; echo stopped; read line; fg'
+  const shell = asJob(['bash', '-c', typed, 'bash', ...run(name, flags, 'sh', '-c', script)])
+  const [, pid] = await shell.printed(/^(\d+)\n/)
+  shell.child.stdin.write('\n')
+  await shell.printed(/stopped/)
+  await waitFor('the command is stopped', () => processState(pid) === 'T')
+  return { ...shell, pid, pipe, foreground: () => shell.child.stdin.write('\n') }
+}
+
+t.test('after Ctrl-Z the command resumes if the lease is still valid', async (t) => {
+  const { pipe, foreground, closed, out } = await suspend(t, 'resumed', [])
+  foreground()
+  await writeFile(pipe, 'done\n')
+  t.match([await closed, out()], [[0, null], /\ndone\n$/])
+})
+
+t.test('after Ctrl-Z the command is killed if the lease expires', async (t) => {
+  const { pid, foreground, closed } = await suspend(t, 'expired', SHORT)
+  await released('expired')
+  foreground()
+  t.same([await closed, alivePids(pid)], [[76, null], []])
 })
 
 t.test('inherited files and service manager sockets are passed to the command', async (t) => {
   const folder = scratch(t)
-  const run = `'${process.execPath}' ${MAIN} run files --url ${server.url} --`
+  const run = `'${process.execPath}' ${MAIN} run files --ttl 1h --url ${server.url} --`
   const script = `cd ${folder}; echo three > in
     ${run} sh -c 'cat <&3; echo nine >&9' 3<in 9>out; cat out
     ${run} cat <(echo substituted)

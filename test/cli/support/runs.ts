@@ -1,6 +1,5 @@
 /** Helpers for the tests of `leasehold run`: start runs against one server, and inspect leases and processes. */
-import { existsSync, readFileSync } from 'node:fs'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { readFileSync } from 'node:fs'
 import { type Server, type Started, startLeasehold } from '../../support/process.js'
 
 export interface LeaseInfo {
@@ -22,7 +21,13 @@ export class Runs {
   }
 
   startIn(env: Readonly<Record<string, string>>, name: string, flags: readonly string[], ...cmd: string[]): Started {
-    return startLeasehold(['run', name, '--url', this.#server().url, ...flags, '--', ...cmd], env)
+    return startLeasehold(this.args(name, flags, ...cmd), env)
+  }
+
+  /** Unless `flags` sets a TTL, the lease outlasts the test. */
+  args(name: string, flags: readonly string[], ...cmd: string[]): string[] {
+    const ttl = flags.includes('--ttl') ? [] : ['--ttl', '1h']
+    return ['run', name, '--url', this.#server().url, ...ttl, ...flags, '--', ...cmd]
   }
 
   async lease(name: string): Promise<LeaseInfo | null> {
@@ -36,13 +41,18 @@ export class Runs {
   }
 }
 
-/** The given PIDs that are alive and not zombies. Linux only. */
-export function alivePids(...pids: (string | number | undefined)[]): (string | number | undefined)[] {
-  return pids.filter(
-    (pid) => existsSync(`/proc/${pid}`) && !/\) [ZX]/.test(readFileSync(`/proc/${pid}/stat`, 'latin1')),
-  )
+type Pid = string | number | undefined
+
+/** The state of a process, as in ps(1): T if it is stopped, Z for a zombie, X if it is gone. Linux only. */
+export function processState(pid: Pid): string {
+  try {
+    return /\) (\w)/.exec(readFileSync(`/proc/${pid}/stat`, 'latin1'))![1]!
+  } catch {
+    return 'X'
+  }
 }
 
-export async function until(condition: () => unknown): Promise<void> {
-  while (!(await condition())) await sleep(20)
+/** The given PIDs that are alive and not zombies. */
+export function alivePids(...pids: Pid[]): Pid[] {
+  return pids.filter((pid) => !'ZX'.includes(processState(pid)))
 }
