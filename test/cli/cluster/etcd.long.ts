@@ -1,7 +1,7 @@
 /** Real members on a real etcd: every feature works, backups move between engines, and disks are disposable. */
+
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import { leaseContract } from '../../contract/leases.js'
@@ -10,22 +10,26 @@ import { BILLING_KEY, type Format3State, format3StateAt } from '../../released/f
 import { ReleasedData } from '../../released/released-data.js'
 import { ADMIN_KEY, DAY_MS, request, type State, stateAt } from '../../released/workload.js'
 import { inProcess, leasehold, scratch, serving } from '../../support/process.js'
-import { ProcessCluster } from '../../support/process-cluster.js'
+import { ProcessCluster, STABLE_LEADER } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const skip = etcdMissing()
-const options = { skip, timeout: 180_000 }
 const AS_ADMIN = { authorization: `Bearer ${ADMIN_KEY}` }
 const SLOW = { bandwidths: [{ tokens: 1, perMs: 31 * DAY_MS, burst: 10 }] }
 
 const cli = (url: string, ...args: string[]) => inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
 const textAt = async (url: string, headers = {}): Promise<string> => (await fetch(url, { headers })).text()
 
-async function eventually(read: () => Promise<string>, pattern: RegExp): Promise<string> {
-  for (; ; await sleep(50)) {
-    const text = await read()
-    if (pattern.test(text)) return text
-  }
+function eventually(read: () => Promise<string>, pattern: RegExp): Promise<string> {
+  return waitFor(`a response matches ${pattern}`, async () => pattern.exec(await read())?.input)
+}
+
+/** A member on etcd logs "serving" once it is ready, unless that takes so long that it logs a warning first. */
+async function servingOnEtcd(t: Test, data: string, flags: readonly string[]) {
+  const server = await serving(t, data, flags, STABLE_LEADER)
+  if (server.out().includes('not ready yet')) await eventually(() => textAt(`${server.url}/readyz`), /"ready":true/)
+  return server
 }
 
 async function startEtcd(t: Test) {
@@ -38,18 +42,17 @@ async function startEtcd(t: Test) {
   return { etcd, cluster, flags, start, urls: NAMES.map((name) => cluster.url(name)) as [string, string, string] }
 }
 
-t.test('three members on etcd satisfy the lease contract', options, async (t) => {
+t.test('three members on etcd satisfy the lease contract', { skip }, async (t) => {
   const { cluster, start, urls } = await startEtcd(t)
   for (const name of NAMES) start(name)
   await cluster.settled(...NAMES)
-  for (const [name, member] of cluster.running)
-    t.notMatch(member.out(), /UNKNOWN_PEER|not ready yet/, `${name} joins quietly`)
+  for (const [name, member] of cluster.running) t.notMatch(member.out(), /UNKNOWN_PEER/, `${name} joins quietly`)
   await leaseContract(t, () => WireTarget.open(urls, async () => {}), 32)
 })
 
-t.test('status, metrics and errors show the engine and its failures', options, async (t) => {
+t.test('status, metrics and errors show the engine and its failures', { skip }, async (t) => {
   const { etcd, flags } = await startEtcd(t)
-  const { url, data, done } = await serving(t, join(scratch(t), 'n1'), flags)
+  const { url, data, done } = await servingOnEtcd(t, join(scratch(t), 'n1'), flags)
   const { code, out } = await inProcess(['status', '--url', url])
   t.equal(code, 0, 'it is ready when it logs "serving"')
   t.match(out, /engine +etcd\netcd endpoint +http:.*\netcd prefix +\/leasehold\/\netcd space .*\netcd problem +none/)
@@ -58,7 +61,7 @@ t.test('status, metrics and errors show the engine and its failures', options, a
   t.match(metrics, /^leasehold_engine_info\{engine="etcd"\} 1$/m)
   t.match(metrics, /^leasehold_etcd_up 1$/m)
   t.notMatch(metrics, /^leasehold_voters/m)
-  const twin = await leasehold(['serve', '--data', `${data}-twin`, '--listen', '127.0.0.1:0', ...flags])
+  const twin = await leasehold(['serve', '--data', `${data}-twin`, '--listen', '127.0.0.1:0', ...flags], STABLE_LEADER)
   t.match(twin, { code: 1, err: /^leasehold: a member named n1 is already running at .*\n$/ })
 
   await request(url, 'PUT', '/v1/leases/kept', { holder: 'h', ttlMs: DAY_MS })
@@ -81,7 +84,7 @@ t.test('status, metrics and errors show the engine and its failures', options, a
   t.notMatch(halted.out, /"stack"/, 'that is no bug, so there is no stack trace')
   const into = `${data}-recovered`
   t.match(await inProcess(['recover', 'quorum', '--accept-loss', '--data', data, '--into', into]), { code: 0 })
-  const resumed = await serving(t, into, flags)
+  const resumed = await servingOnEtcd(t, into, flags)
   t.match(await request(resumed.url, 'GET', '/v1/leases/kept'), { holder: 'h' }, "the manual's steps resume it")
 })
 
@@ -93,10 +96,14 @@ async function durableStateAt(url: string) {
 }
 
 /** Writes through one member, and reads through another. */
-async function useEveryFeature(t: Test, [a, b, c]: readonly [string, string, string]): Promise<void> {
+async function useEveryFeature(
+  t: Test,
+  cluster: ProcessCluster,
+  [a, b, c]: readonly [string, string, string],
+): Promise<void> {
   const watch = await fetch(`${c}/v1/watch?prefix=moved/`, { headers: AS_ADMIN })
   const { token } = await request(a, 'PUT', '/v1/leases/moved%2Fa', { holder: 'first', ttlMs: DAY_MS })
-  const waiting = request(b, 'PUT', '/v1/leases/moved%2Fa', { holder: 'second', ttlMs: DAY_MS, waitMs: 60_000 })
+  const waiting = request(b, 'PUT', '/v1/leases/moved%2Fa', { holder: 'second', ttlMs: DAY_MS, waitMs: 3_600_000 })
   await eventually(() => textAt(`${c}/v1/cluster`, AS_ADMIN), /"waiters":1/)
   await request(c, 'POST', '/v1/leases/moved%2Fa/release', { token })
   const offer = await waiting
@@ -111,6 +118,7 @@ async function useEveryFeature(t: Test, [a, b, c]: readonly [string, string, str
 
   await request(a, 'PUT', '/v1/quotas/plain', SLOW)
   await request(a, 'PUT', '/v1/quotas/keyed', { ...SLOW, perKey: true })
+  await cluster.applied()
   for (const [name, body] of [
     ['plain', {}],
     ['keyed', { key: 'acme' }],
@@ -121,6 +129,7 @@ async function useEveryFeature(t: Test, [a, b, c]: readonly [string, string, str
   }
   await request(b, 'PUT', '/v1/pools/moved', { shardSize: 1, settleMs: 0 })
   await request(c, 'PUT', '/v1/pools/moved/workers/w1', { ttlMs: DAY_MS })
+  await cluster.applied()
   t.match(JSON.stringify(await request(a, 'GET', '/v1/pools/moved/shards/acme')), /"w1"/, 'a pool assigns shards')
   await request(b, 'PUT', '/v1/access/roles/moved', { rules: [{ prefix: 'moved/', verbs: ['lease:hold'] }] })
   const asBilling = (name: string) =>
@@ -129,7 +138,7 @@ async function useEveryFeature(t: Test, [a, b, c]: readonly [string, string, str
   t.match(await cli(b, 'history', '--verify'), { code: 0 }, 'the history is intact')
 }
 
-t.test('a released Raft backup moves to etcd, survives the loss of all disks, and moves back', options, async (t) => {
+t.test('a released Raft backup moves to etcd, survives the loss of all disks, and moves back', { skip }, async (t) => {
   const { etcd, cluster, start, urls } = await startEtcd(t)
   const { backup, seen } = new ReleasedData<State & Format3State>(3)
   cluster.headers = AS_ADMIN
@@ -138,7 +147,7 @@ t.test('a released Raft backup moves to etcd, survives the loss of all disks, an
   await cluster.settled(...NAMES)
   t.same((await stateAt(urls[2])).quotas, seen.stopped.quotas)
   t.match(await durableStateAt(urls[1]), { leases: seen.stopped.leases, rest: seen.stopped.replicated })
-  await useEveryFeature(t, urls)
+  await useEveryFeature(t, cluster, urls)
 
   const before = await durableStateAt(urls[0])
   await Promise.all(NAMES.map((name) => cluster.kill(name)))

@@ -2,13 +2,14 @@
  * Three real servers share a disk that fills up: space-consuming writes are rejected, others succeed, and no server
  * exits.
  */
+
 import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import t from '#tap'
 import { smallDiskMissing } from '../../chaos/small-disk.js'
 import { mount } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
 
 const skip = smallDiskMissing() ?? false
 
@@ -31,12 +32,11 @@ async function request(url: string, method: 'PUT' | 'POST', path: string, body: 
 }
 
 /** Retries until the response matches, because members check their disks only once a second. */
-async function until(matches: (response: Reply) => boolean, send: () => Promise<Reply>): Promise<Reply> {
-  for (;;) {
+function until(matches: (response: Reply) => boolean, send: () => Promise<Reply>): Promise<Reply> {
+  return waitFor(`a response satisfies ${matches.name}`, async () => {
     const response = await send()
-    if (matches(response)) return response
-    await sleep(50)
-  }
+    return matches(response) && response
+  })
 }
 
 const isLow = ({ body }: Reply) => body.code === 'OVERLOADED' && body.detail?.includes('nearly full') === true

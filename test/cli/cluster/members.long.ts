@@ -41,8 +41,8 @@ t.test('three servers bootstrap a cluster, and a lease survives the loss of the 
   ])
   t.equal(granted.code, 0)
   await cluster.kill(leader)
-  const next = await cluster.until(one, (body) => body.leader !== null && body.leader !== leader)
-  t.equal(next.clusterId, clusterId)
+  await cluster.settled(one, two)
+  t.equal((await cluster.body(one)).clusterId, clusterId)
   const { token } = JSON.parse(granted.out) as { token: number }
   const renewed = await inProcess(['lease', 'renew', 'a', '--token', String(token), '--url', cluster.url(two)])
   t.equal(renewed.code, 0, renewed.err)

@@ -1,8 +1,10 @@
 /** Membership changes through the CLI, on a running cluster of real servers. */
+
 import { rmSync } from 'node:fs'
 import t, { type Test } from '#tap'
 import { inProcess as leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
 
 const FIRST = ['n1', 'n2', 'n3']
 
@@ -32,6 +34,7 @@ t.test('a member is added, promoted and made leader, and another is removed', as
   const { token } = JSON.parse(granted.out) as { token: number }
   const renewed = await leasehold(['lease', 'renew', 'a', '--token', String(token), '--url', cluster.url('n4')])
   t.equal(renewed.code, 0, renewed.err)
+  await cluster.applied()
   const shown = await leasehold(['cluster', 'status', '--url', cluster.url('n2')])
   t.match(shown.out, /^MEMBER +ROLE +STATE +VOTES.*(?:\n.*)*\nn4 +leader +answers +voter/m)
 })
@@ -45,7 +48,8 @@ t.test('a removed member that restarts waits until it is added again', async (t)
   cluster.start('n3', { listed: FIRST })
   const readyzText = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
   const waits = /joining: waiting for a member whose configuration includes this directory/
-  while (!waits.test(await readyzText().catch(() => ''))) await new Promise((resolve) => setTimeout(resolve, 25))
+  await waitFor('n3 is waiting to join', async () => waits.test(await readyzText().catch(() => '')))
+  await cluster.settled('n1', 'n2')
   t.equal(ids(await cluster.change('n2', 'add', `n3=${cluster.peerAddress('n3')}`)), 'n1,n2,n3?')
   await cluster.settled(...FIRST)
   t.equal(ids(await cluster.change('n2', 'promote', 'n3')), 'n1,n2,n3')
@@ -57,6 +61,7 @@ t.test('a dead member whose directory is lost is replaced under its old name', a
   rmSync(cluster.data('n3'), { recursive: true })
   const again = cluster.start('n3', { listed: FIRST })
   await again.waitForOutput(/waiting to form.*leasehold cluster add/)
+  await cluster.settled('n1', 'n2')
   const body = await cluster.change('n1', 'add', `n3=${cluster.peerAddress('n3')}`)
   t.same(ids(body).split(',').sort(), ['n1', 'n2', 'n3', 'n3?'], 'the wiped member is a learner next to its old entry')
   const learner = body.members.find(({ voter }) => !voter)!
@@ -81,6 +86,8 @@ t.test('invalid membership changes are rejected with a reason', async (t) => {
   await expectRejected(['add', `n9=${cluster.peerAddress('n2')}`], /at .* is n2, not n9/)
   await expectRejected(['transfer', 'n9'], /no voter is named n9/)
   await cluster.kill('n3')
+  const leader = await cluster.settled('n1', 'n2')
+  await cluster.until(leader, ({ members }) => members.every(({ id, reached }) => reached === (id !== 'n3')))
   await expectRejected(['remove', 'n2'], /do not answer.*no majority would be left|do not answer: n3/)
   t.equal((await leasehold(['cluster', 'add', 'n4'])).code, 2, 'usage')
 })

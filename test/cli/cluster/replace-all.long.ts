@@ -36,7 +36,7 @@ async function work(url: string): Promise<void> {
     await Promise.all([1, 2, 3, 4].map((at) => putQuota(url, `large-${at}`, { perKey: true, bandwidths, keys })))
 }
 
-t.test('the history and per-key usage outlast every member', { skip, timeout: 600_000 }, async (t) => {
+t.test('the history and per-key usage outlast every member', { skip }, async (t) => {
   const cluster = new ProcessCluster(t)
   const etcd = await EtcdCluster.start()
   t.teardown(() => etcd.close())
@@ -52,13 +52,15 @@ t.test('the history and per-key usage outlast every member', { skip, timeout: 60
   const take = () => inProcess(['quota', 'take', 'daily', '--key', 'k', '--json', ...at])
   t.equal((await take()).code, 0)
   await start('n2', 'second')
-  t.ok(cluster.process('n2').out().includes('"event":"fetching history"'))
+  await cluster.process('n2').waitForOutput('"event":"fetching history"')
   await cluster.kill('n1')
   await start('n1', 'third')
   await cluster.kill('n2')
   await cluster.until('n1', ({ leader }) => leader === 'n1')
   await cluster.settled('n1')
-  const { verified, firstSeq } = JSON.parse((await inProcess(['history', '--verify', '--json', ...at])).out)
+  const { verified, firstSeq } = JSON.parse(
+    (await inProcess(['history', '--verify', '--json', '--timeout', '2m', ...at])).out,
+  )
   t.strictSame({ verified, firstSeq }, { verified: true, firstSeq: 1 })
   t.equal(JSON.parse((await take()).out).code, 'QUOTA_EXCEEDED')
 })

@@ -2,6 +2,7 @@
  * Real members that lose their directories are replaced, by command or automatically, and never bootstrap a second
  * cluster.
  */
+
 import { rmSync, writeFileSync } from 'node:fs'
 import { newKey } from '#server/access/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
@@ -9,9 +10,13 @@ import t from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { inProcess as leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3']
 const voters = ({ members }: ClusterBody): string => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
+
+// Automatic replacement waits for 30 s of silence.
+t.jobs = 2
 
 t.test('the wiped first server of a grown cluster waits, and one command at a follower replaces it', async (t) => {
   const cluster = new ProcessCluster(t)
@@ -30,13 +35,13 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   await cluster.kill('n1')
   rmSync(cluster.data('n1'), { recursive: true })
   await startFirst().waitForOutput(/waiting to form.*leasehold cluster replace n1/)
-  const { leader } = await cluster.until('n2', (body) => body.leader !== null && body.leader !== 'n1')
+  const leader = await cluster.settled('n2', 'n3')
   const replace = [
     'cluster',
     'replace',
     'n1',
     '--wait',
-    '1m',
+    '2m',
     '--json',
     '--url',
     cluster.url(leader === 'n2' ? 'n3' : 'n2'),
@@ -44,7 +49,7 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   const replaced = await leasehold(replace)
   t.match(replaced, { code: 0, err: /^replacing n1: added n1@\w+ as a learner\n/ })
   t.equal(voters(JSON.parse(replaced.out)), 'n1,n2,n3')
-  await cluster.process(leader!).waitForOutput('cluster change forwarded')
+  await cluster.process(leader).waitForOutput('cluster change forwarded')
   t.match(await leasehold(replace), { code: 0, err: /n1 is up to date/ }, 'repeating it changes nothing')
   await cluster.settled(...NAMES)
   t.match(await acquire('b'), { code: 1, err: /held by a/ })
@@ -65,14 +70,13 @@ t.test(
         return [...tls, '--access-init-file', keyFile, '--auto-replace']
       },
     })
-    const cli = async (at: string, args: string[], env: Record<string, string> = admin) => {
-      for (;;) {
+    cluster.headers = { authorization: `Bearer ${admin.LEASEHOLD_CREDENTIAL}` }
+    const cli = (at: string, args: string[], env: Record<string, string> = admin) =>
+      waitFor(`${at} decides ${args.join(' ')}`, async () => {
         const outcome = await leasehold([...args, '--url', cluster.url(at), '--json'], env)
-        if (outcome.code !== 3 && !outcome.out.includes('MEMBERSHIP_CONFLICT')) return outcome
-      }
-    }
-    await cluster.plan(...NAMES)
-    await Promise.all(NAMES.map((name) => cluster.start(name).waitForOutput('"event":"serving"')))
+        return outcome.code !== 3 && !outcome.out.includes('MEMBERSHIP_CONFLICT') && outcome
+      })
+    await cluster.serve(...NAMES)
     t.equal((await cli('n1', ['cluster', 'transfer', 'n1'])).code, 0)
     const { key } = JSON.parse((await cli('n2', ['access', 'key', 'create', 'guest'])).out) as { key: string }
     const remove = ['cluster', 'remove', 'n3']

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import t from '#tap'
-import { leasehold } from '../../support/process.js'
+import { inProcess as leasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
 t.test(

@@ -24,11 +24,9 @@ t.test('a rolled-back data directory is rejected by the cluster, and then by its
   await cluster.kill(name)
   copyDirectory(data, `${data}-copy`)
   cluster.start(name)
-  await cluster.until(name, (body) => body.leader === leader)
+  await cluster.settled(...names)
   for (let n = 0; n < 20; n++) t.equal((await acquire(`after-${n}`)).status, 200)
-  const { members } = await cluster.body(leader)
-  const applied = members.find(({ id }) => id === leader)!.appliedIndex!
-  await cluster.until(name, (body) => body.members.some((one) => one.id === name && (one.appliedIndex ?? 0) >= applied))
+  await cluster.applied()
   await cluster.kill(name)
   rmSync(data, { recursive: true })
   renameSync(`${data}-copy`, data)

@@ -1,6 +1,5 @@
 /** Real members with a 96 MB heap, filled to their default budget, still install snapshots, restart and back up. */
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK } from '@leasehold/protocol'
 import { fill } from '#bench/load/fill.js'
 import { RawSession } from '#bench/raw/session.js'
@@ -34,8 +33,8 @@ t.test('leaked leases end in rejections, and the members keep working at the bud
   t.ok(held.length > 10_000, `${held.length} leases were granted`)
 
   // More log than the leader keeps, so that the follower loads a snapshot beside the full state that it has.
-  await sleep(1_000)
-  await cluster.kill(follower)
+  await cluster.applied()
+  await cluster.kill(follower, 'SIGTERM')
   let renewed = 0
   while (renewed < 70_000) {
     await fill(10_000, 500, (n, done) =>
@@ -46,12 +45,12 @@ t.test('leaked leases end in rejections, and the members keep working at the bud
     )
   }
   await cluster.start(follower).waitForOutput('snapshot installed')
-  await cluster.settled(...NAMES)
-  const at = ['--url', cluster.url(follower)]
+  await cluster.applied()
+  const at = ['--url', cluster.url(follower), '--timeout', '2m']
   t.match(await inProcess(['lease', 'acquire', 'new', ...at]), { err: /memory budget/ })
 
   const file = join(cluster.folder, 'backup')
-  t.match(await inProcess(['backup', file, '--timeout', '60s', ...at]), { code: 0 })
+  t.match(await inProcess(['backup', file, ...at]), { code: 0 })
   const restore = ['restore', file, '--data', cluster.data('restored')]
   t.match(await startLeasehold(restore, {}, cluster.options).done, { code: 0 })
   for (const [name, { child }] of cluster.running) t.same([child.exitCode, child.signalCode], [null, null], name)

@@ -168,7 +168,7 @@ t.test('more than a page of quotas from standard input, through a follower', asy
   const url = cluster.url(names.find((name) => name !== leader)!)
   const children = Array.from({ length: 120 }, (_, at) => `  c/${at}: {rate: 1/s, parent: top}\n`)
   const piped = (input: string) =>
-    spawnSync(process.execPath, [MAIN, 'apply', '-', '--url', url, '--timeout', '1m'], { input, encoding: 'utf8' })
+    spawnSync(process.execPath, [MAIN, 'apply', '-', '--url', url, '--timeout', '2m'], { input, encoding: 'utf8' })
   t.match(piped(`quotas:\n${children.join('')}  top: {rate: 1/s}\n`), { status: 0, stdout: /\n121 created\n$/ })
   const exported = (await inProcess(['export', '--url', url])).out
   t.equal(exported.match(/rate:/g)?.length, 121)

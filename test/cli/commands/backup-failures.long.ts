@@ -15,7 +15,7 @@ import { runProgram } from '../../deploy/programs.js'
 import { Peer } from '../../storage/support/copies.js'
 import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../../support/process.js'
-import { until } from '../../support/until.js'
+import { waitFor } from '../../support/until.js'
 
 const peer = await Peer.create(new MemoryDisk(), 'n1')
 await peer.vote(1, 'n1')
@@ -82,9 +82,12 @@ for (const signal of ['SIGINT', 'SIGKILL'] as const) {
     const { child, done } = startLeasehold([
       'backup',
       file,
+      '--timeout=1h',
       ...(await serving(t, (response) => response.write(WITHOUT_END))),
     ])
-    await until(() => readdirSync(folder).some((name) => statSync(join(folder, name)).size > 0))
+    await waitFor('the backup has begun', () =>
+      readdirSync(folder).some((name) => statSync(join(folder, name)).size > 0),
+    )
     child.kill(signal)
     t.not((await done).code, 0)
     t.same(
@@ -224,24 +227,16 @@ async function backUpToFullVolume(t: Test, files: Record<string, Uint8Array>, at
   return { codes: stdout.trim().split('\n').map(Number), left: names.filter((name) => name in files), added, stderr }
 }
 
-t.test(
-  'on a full volume',
-  { skip: canMount ? false : 'needs user namespaces, to mount a tmpfs', timeout: 120_000 },
-  async (t) => {
-    const at = await serving(t, (response) => response.end(WHOLE))
-    for (const [what, files, left, code] of fullVolumes) {
-      const { stderr, ...outcome } = await backUpToFullVolume(t, files, at)
-      t.strictSame(outcome, { codes: [code], left, added: code === 0 ? [true] : [] }, what)
-      t.match(stderr, code === 0 ? /is full, so \S+ was deleted/ : /must hold at least two backups/)
-    }
-    const two = { [own(2001)]: WHOLE, [own(2002)]: WHOLE }
-    const repeated = await backUpToFullVolume(t, two, at, 3)
-    t.strictSame([repeated.codes, repeated.left, repeated.added], [[0, 0, 0], [], [true, true]], 'backups go on')
-    const broken = await backUpToFullVolume(t, two, await serving(t, (response) => response.end(WITHOUT_END)), 3)
-    t.strictSame(
-      [broken.codes, broken.left, broken.added],
-      [[3, 3, 3], [own(2002)], []],
-      'failed runs keep the last one',
-    )
-  },
-)
+t.test('on a full volume', { skip: canMount ? false : 'needs user namespaces, to mount a tmpfs' }, async (t) => {
+  const at = await serving(t, (response) => response.end(WHOLE))
+  for (const [what, files, left, code] of fullVolumes) {
+    const { stderr, ...outcome } = await backUpToFullVolume(t, files, at)
+    t.strictSame(outcome, { codes: [code], left, added: code === 0 ? [true] : [] }, what)
+    t.match(stderr, code === 0 ? /is full, so \S+ was deleted/ : /must hold at least two backups/)
+  }
+  const two = { [own(2001)]: WHOLE, [own(2002)]: WHOLE }
+  const repeated = await backUpToFullVolume(t, two, at, 3)
+  t.strictSame([repeated.codes, repeated.left, repeated.added], [[0, 0, 0], [], [true, true]], 'backups go on')
+  const broken = await backUpToFullVolume(t, two, await serving(t, (response) => response.end(WITHOUT_END)), 3)
+  t.strictSame([broken.codes, broken.left, broken.added], [[3, 3, 3], [own(2002)], []], 'failed runs keep the last one')
+})

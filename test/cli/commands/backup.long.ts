@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { createReadStream, existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FORMATS } from '@leasehold/protocol'
+import { freePorts } from '#bench/system/ports.js'
 import { backupChunks } from '#server/storage/restore/backup.js'
 import t from '#tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../../support/process.js'
@@ -82,7 +83,8 @@ t.test('restore rejects an incomplete backup and a non-empty directory', async (
   t.match(await leasehold(['restore', file, '--data', join(folder, 'new')]), { code: 1, err: /not empty/ })
   t.match(await leasehold(['restore', join(folder, 'nowhere')]), { code: 1, err: /no such file/ })
   t.match(await leasehold(['backup', '--verify', join(folder, 'nowhere')]), { code: 1, err: /no such file/ })
-  t.equal((await leasehold(['backup', join(folder, 'x'), '--url', 'http://127.0.0.1:1'])).code, 3)
+  const [unused] = await freePorts(1)
+  t.equal((await leasehold(['backup', join(folder, 'x'), '--url', `http://127.0.0.1:${unused}`])).code, 3)
   t.notOk(existsSync(join(folder, 'x')), 'nothing is left behind')
 })
 

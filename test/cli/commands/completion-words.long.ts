@@ -1,10 +1,12 @@
 /** Shell completion: the candidates at each position, and word splitting in a real bash. */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN } from '../../support/process.js'
+import { waitFor } from '../../support/until.js'
 
 /** Starts a mock server with a few names to complete. */
 async function mockServer(t: Test): Promise<string> {
@@ -51,7 +53,14 @@ t.test('each position in a command line has the right candidates', async (t) => 
     ['recover ', ['quorum', 'etcd']],
     ['nosuch ', []],
   ]
-  for (const [line, expected] of cases) t.same(await words(line), expected, line)
+  for (const [line, expected] of cases) {
+    // A lookup that takes over a second returns no names.
+    const found = await waitFor(`"${line}" has candidates`, async () => {
+      const candidates = await words(line)
+      return (candidates.length > 0 || expected.length === 0) && candidates
+    })
+    t.same(found, expected, line)
+  }
   env.LEASEHOLD_URL = 'nonsense'
   t.same(await words('lease get '), [], 'without a server there are no names, and no error')
 })
@@ -59,7 +68,8 @@ t.test('each position in a command line has the right candidates', async (t) => 
 t.test('bash completes names with colons, although it splits words at them', async (t) => {
   const env = { LEASEHOLD_URL: await mockServer(t), NODE: process.execPath, MAIN }
   const script = `
-    leasehold() { "$NODE" "$MAIN" "$@"; }
+    # Without timers, the lookup cannot time out.
+    leasehold() { "$NODE" --import 'data:text/javascript,globalThis.setTimeout=()=>{}' "$MAIN" "$@"; }
     source <(leasehold completion bash)
     COMP_LINE='leasehold lease get a/b:' COMP_POINT=24 COMP_WORDS=(leasehold lease get a/b :) COMP_CWORD=4
     _leasehold

@@ -1,8 +1,10 @@
 /** Completion in a real zsh, driven through a pseudo-terminal. */
+
 import { spawnSync } from 'node:child_process'
 import t from '#tap'
 import { programsMissing } from '../../deploy/programs.js'
 import { MAIN } from '../../support/process.js'
+import { HANG_MS } from '../../support/until.js'
 
 const TYPED = `
   zmodload zsh/zpty
@@ -20,6 +22,6 @@ const skip = programsMissing('zsh')
 
 t.test('zsh lists commands with their summaries', { skip }, async (t) => {
   const env = { ...process.env, NODE: process.execPath, MAIN }
-  const { stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: 60_000 })
+  const { stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: HANG_MS })
   t.match(stdout, /delete +-- delete a quota/)
 })

@@ -26,7 +26,7 @@ async function start(t: Test, dataPath: string) {
     },
   })
   t.teardown(() => server.close())
-  return { ...server, warnings: () => events.filter(({ level }) => level === 'warn') }
+  return { ...server, warnings: () => events.filter(({ event }) => event === 'damage found') }
 }
 
 /** Corrupts the first row with the given key prefix. */
@@ -51,7 +51,7 @@ t.test('corruption of data that is no longer needed is logged as a warning at st
     const response = await fetch(`${first.url}/v1/leases/${name}`, {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ holder: 'h' }),
+      body: JSON.stringify({ holder: 'h', ttlMs: 3_600_000 }),
     })
     t.equal(response.status, 200)
   }

@@ -3,7 +3,6 @@
  */
 
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { FORMATS } from '@leasehold/protocol'
 import t from '#tap'
 import {
@@ -15,6 +14,7 @@ import {
   serving,
   startLeasehold,
 } from '../../support/process.js'
+import { waitFor } from '../../support/until.js'
 
 let server: Server
 t.before(async () => {
@@ -27,10 +27,12 @@ async function json(...args: string[]): Promise<{ code: number | null; body: Rec
   return { code, body: JSON.parse(out), err }
 }
 const text = (...args: string[]): Promise<Outcome> => inProcess([...args, '--url', server.url])
+const queued = (name: string) =>
+  waitFor(`${name} has a waiter`, async () => (await json('lease', 'get', name)).body.waiters === 1)
 
 t.test('a lease is acquired, renewed, shown, listed and released', async (t) => {
-  const granted = await json('lease', 'acquire', 'a/leader', '--holder', 'h1', '--ttl', '1m', '--meta', 'http://h1')
-  t.match(granted, { code: 0, body: { name: 'a/leader', holder: 'h1', ttlMs: 60_000, replayed: false } })
+  const granted = await json('lease', 'acquire', 'a/leader', '--holder', 'h1', '--ttl', '1h', '--meta', 'http://h1')
+  t.match(granted, { code: 0, body: { name: 'a/leader', holder: 'h1', ttlMs: 3_600_000, replayed: false } })
   const token = String(granted.body.token)
 
   const held = await json('lease', 'acquire', 'a/leader', '--holder', 'h2')
@@ -59,7 +61,7 @@ t.test('a lease is acquired, renewed, shown, listed and released', async (t) => 
 })
 
 t.test('a shared lease shows its holders, and one of them can be read or revoked by its token', async (t) => {
-  const acquire = ['lease', 'acquire', 'shared', '--slots', '2', '--ttl', '1m', '--holder']
+  const acquire = ['lease', 'acquire', 'shared', '--slots', '2', '--ttl', '1h', '--holder']
   t.match(await text(...acquire, 'h1'), { code: 0, out: /\nslot +0\nslots +2\n/ })
   const { body } = await json(...acquire, 'h2', '--meta', 'm')
   t.match(body, { slot: 1, slots: 2 })
@@ -76,10 +78,10 @@ t.test('a shared lease shows its holders, and one of them can be read or revoked
 })
 
 t.test('an Idempotency-Key makes an acquire safe to repeat', async (t) => {
-  const first = await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '1m')
-  const again = await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '1m')
+  const first = await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '1h')
+  const again = await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '1h')
   t.match(again, { code: 0, body: { token: first.body.token, replayed: true } })
-  t.match(await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '2m'), {
+  t.match(await json('lease', 'acquire', 'i', '--key', 'k1', '--ttl', '2h'), {
     code: 1,
     body: { code: 'IDEMPOTENCY_MISMATCH' },
   })
@@ -88,26 +90,12 @@ t.test('an Idempotency-Key makes an acquire safe to repeat', async (t) => {
 t.test('a waiter gets the lease when it is released, transferred or revoked', async (t) => {
   for (const [end, ...rest] of [['release'], ['transfer', '--to', 'h2'], ['revoke']] as const) {
     const name = `w/${end}`
-    const first = await json('lease', 'acquire', name, '--holder', 'h1', '--ttl', '1m')
-    const waiting = startLeasehold([
-      'lease',
-      'acquire',
-      name,
-      '--holder',
-      'h2',
-      '--wait',
-      '1m',
-      '--json',
-      '--url',
-      server.url,
-    ])
-    for (let waiters: unknown = 0; waiters !== 1; ) {
-      waiters = (await json('lease', 'get', name)).body.waiters
-      await sleep(20)
-    }
+    const first = await json('lease', 'acquire', name, '--holder', 'h1', '--ttl', '1h')
+    const waiting = text('lease', 'acquire', name, '--holder', 'h2', '--wait', '1h', '--json')
+    await queued(name)
     const token = end === 'revoke' ? [] : ['--token', String(first.body.token)]
     t.equal((await text('lease', end, name, ...token, ...rest)).code, 0, end)
-    const outcome = await waiting.done
+    const outcome = await waiting
     if (end === 'revoke')
       t.match(await text('history', name), { out: /revoked .* {2}by \S+\n/ }, 'it names the principal')
     t.equal(outcome.code, 0)
@@ -115,7 +103,7 @@ t.test('a waiter gets the lease when it is released, transferred or revoked', as
     t.match(second, { holder: 'h2', name })
     t.ok(second.token > Number(first.body.token), 'fencing tokens increase')
   }
-  const withoutWaiters = await json('lease', 'acquire', 'w/transfer2', '--ttl', '1m')
+  const withoutWaiters = await json('lease', 'acquire', 'w/transfer2', '--ttl', '1h')
   const refused = await json(
     'lease',
     'transfer',
@@ -129,12 +117,9 @@ t.test('a waiter gets the lease when it is released, transferred or revoked', as
 })
 
 t.test('an interrupted wait leaves the queue', async (t) => {
-  await json('lease', 'acquire', 'q', '--ttl', '1m')
-  const waiting = startLeasehold(['lease', 'acquire', 'q', '--wait', '1m', '--url', server.url])
-  const queued = async (count: number) => {
-    while ((await json('lease', 'get', 'q')).body.waiters !== count) await sleep(20)
-  }
-  await queued(1)
+  await json('lease', 'acquire', 'q', '--ttl', '1h')
+  const waiting = startLeasehold(['lease', 'acquire', 'q', '--wait', '1h', '--url', server.url])
+  await queued('q')
   waiting.child.kill('SIGINT')
   t.equal((await waiting.done).code, 3)
   t.equal((await json('lease', 'get', 'q')).body.waiters, 0, 'at once, although its request had a key')
@@ -144,12 +129,12 @@ t.test('watch streams changes, and resumes from a cursor', async (t) => {
   const watching = startLeasehold(['watch', '--prefix', 'watched/', '--json', '--count', '2', '--url', server.url])
   // A watch without a cursor starts at an unknown time, so keep making changes until it prints one.
   let known = 0
-  while (watching.out() === '') {
-    known += 1
-    await json('lease', 'acquire', `watched/${known}`, '--ttl', '1m')
-  }
-  await json('lease', 'acquire', 'unwatched', '--ttl', '1m')
-  await json('lease', 'acquire', 'watched/last', '--ttl', '1m')
+  await waitFor('the watch prints a change', async () => {
+    await json('lease', 'acquire', `watched/${++known}`, '--ttl', '1h')
+    return watching.out() !== ''
+  })
+  await json('lease', 'acquire', 'unwatched', '--ttl', '1h')
+  await json('lease', 'acquire', 'watched/last', '--ttl', '1h')
   const { code, out } = await watching.done
   t.equal(code, 0)
   const [first, second] = out
@@ -170,7 +155,7 @@ t.test('watch streams changes, and resumes from a cursor', async (t) => {
 })
 
 t.test('history is filtered, paginated and verified', async (t) => {
-  const { body } = await json('lease', 'acquire', 'h', '--holder', 'h1', '--ttl', '1m')
+  const { body } = await json('lease', 'acquire', 'h', '--holder', 'h1', '--ttl', '1h')
   await text('lease', 'release', 'h', '--token', String(body.token))
   const all = await json('history', 'h')
   t.match(all.body.events, [
@@ -200,9 +185,9 @@ t.test('history is filtered, paginated and verified', async (t) => {
   t.same(await seqs('--tail', '1'), [released])
   t.same(await seqs('--tail', '5', '--reverse'), [released, granted])
   t.same(await seqs('--since', '1h'), [granted, released])
-  t.same(await seqs('--since', new Date(Date.now() + 60_000).toISOString()), [])
+  t.same(await seqs('--since', new Date(Date.now() + 3_600_000).toISOString()), [])
   t.same(await seqs('--until', '1h'), [])
-  t.same(await seqs('--until', new Date(Date.now() + 60_000).toISOString(), '--tail', '1'), [released])
+  t.same(await seqs('--until', new Date(Date.now() + 3_600_000).toISOString(), '--tail', '1'), [released])
   t.match(await text('history', '--tail', '1', '--all'), { code: 2, err: /--tail and --all cannot be combined/ })
 
   // Leases from earlier tests may expire meanwhile, so the verified count lies between the listings before and after.
@@ -214,7 +199,7 @@ t.test('history is filtered, paginated and verified', async (t) => {
 })
 
 t.test('--all lists everything, regardless of the page size', async (t) => {
-  for (const name of ['l/1', 'l/2', 'l/3']) await text('lease', 'acquire', name, '--ttl', '1m')
+  for (const name of ['l/1', 'l/2', 'l/3']) await text('lease', 'acquire', name, '--ttl', '1h')
   const page = await text('lease', 'list', '--prefix', 'l/', '--limit', '2')
   t.same([page.out.split('\n').length, page.err], [4, 'more: --after l/2, or --all\n'])
   t.match(await text('lease', 'list', '--prefix', 'l/', '--all'), {
@@ -243,6 +228,6 @@ t.test('status shows readiness, the format and the members', async (t) => {
 })
 
 t.test('the history records --client as the principal', async (t) => {
-  await text('lease', 'acquire', 'p', '--client', 'the-job')
+  await text('lease', 'acquire', 'p', '--ttl', '1h', '--client', 'the-job')
   t.match((await json('history', 'p')).body.events, [{ principal: 'the-job' }])
 })

@@ -2,7 +2,9 @@ import { join } from 'node:path'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
-import { leasehold, scratch, startLeasehold } from '../../support/process.js'
+import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
+import { STABLE_DEV } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
 
 const skip = etcdMissing()
 
@@ -20,7 +22,11 @@ function lives(pid: number): boolean {
 t.test('dev runs a cluster of three, does not restart a dead member, and stops all on Ctrl-C', async (t) => {
   const data = join(scratch(t), 'dev')
   const port = await firstPort()
-  const dev = startLeasehold(['dev', '--data', data, '--port', String(port), '--display-name', 'laptop'])
+  const dev = startLeasehold(
+    ['dev', '--data', data, '--port', String(port), '--display-name', 'laptop'],
+    {},
+    STABLE_DEV,
+  )
   t.teardown(() => dev.child.kill('SIGKILL'))
   await dev.waitForOutput('all members serve')
   t.match(dev.out(), /^n1 \| .* info {2}serving {2}url=http/m, 'each log line begins with its member')
@@ -29,9 +35,9 @@ t.test('dev runs a cluster of three, does not restart a dead member, and stops a
   const [, pid] = /n2 serves, as process (\d+)/.exec(dev.err())!
   process.kill(Number(pid), 'SIGKILL')
   const [, again] = await dev.waitForOutput(/n2 ended by SIGKILL\n.*start it again with: leasehold (serve .*)\n/)
-  const granted = await leasehold(['lease', 'acquire', 'a', '--url', `http://127.0.0.1:${port}`])
+  const granted = await inProcess(['lease', 'acquire', 'a', '--timeout', '2m', '--url', `http://127.0.0.1:${port}`])
   t.equal(granted.code, 0, granted.err)
-  const named = await leasehold(['status', '--url', `http://127.0.0.1:${port}`])
+  const named = await inProcess(['status', '--url', `http://127.0.0.1:${port}`])
   t.match(named.out, /^cluster +laptop \(\w+\)$/m)
   const second = startLeasehold(again!.split(' '))
   t.teardown(() => second.child.kill('SIGKILL'))
@@ -40,7 +46,7 @@ t.test('dev runs a cluster of three, does not restart a dead member, and stops a
   dev.child.kill('SIGINT')
   t.equal((await dev.done).code, 0)
   t.equal(second.child.exitCode, null, 'dev does not stop a member that it did not start')
-  const status = await leasehold(['status', '--url', `http://127.0.0.1:${port}`])
+  const status = await inProcess(['status', '--url', `http://127.0.0.1:${port}`])
   t.equal(status.code, 3, 'nothing is listening anymore')
 })
 
@@ -59,7 +65,7 @@ t.test('members exit when dev is killed, and dev detects their start at any log 
   const [, pid] = await dev.waitForOutput(/n1 serves, as process (\d+)/)
   dev.child.kill('SIGKILL')
   await dev.done
-  while (lives(Number(pid))) await new Promise((resolve) => setTimeout(resolve, 50))
+  await waitFor('the member has exited', () => !lives(Number(pid)))
   t.pass('it is gone')
 })
 
@@ -78,9 +84,7 @@ t.test('dev --demo starts its workload, and stops it on Ctrl-C', async (t) => {
   t.teardown(() => dev.child.kill('SIGKILL'))
   await dev.waitForOutput('all members serve')
   const isHeld = async () => (await fetch(`http://127.0.0.1:${port}/v1/leases/billing%2Fleader`)).ok
-  const deadline = Date.now() + 60_000
-  while (!(await isHeld()) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 50))
-  t.ok(Date.now() < deadline, 'the demo holds a lease')
+  await waitFor('the demo holds a lease', isHeld)
   dev.child.kill('SIGINT')
   t.equal((await dev.done).code, 0)
 })
@@ -110,15 +114,15 @@ t.test('dev --etcd keeps its data, and ends etcd on Ctrl-C and when it is killed
     ['SIGINT', ['lease', 'acquire', 'a', '--ttl', '1h']],
     ['SIGKILL', ['lease', 'get', 'a']],
   ] as const) {
-    const dev = startLeasehold([...args, '--secure'], { ETCD_NAME: 'ignored' })
+    const dev = startLeasehold([...args, '--secure'], { ETCD_NAME: 'ignored' }, STABLE_DEV)
     t.teardown(() => dev.child.kill('SIGKILL'))
     await dev.waitForOutput('all members serve')
-    t.match(await leasehold(command, env), { code: 0 })
+    t.match(await inProcess([...command, '--timeout', '2m'], env), { code: 0 })
     const pids = [...dev.err().matchAll(/as process (\d+)/g)].map(([, pid]) => Number(pid))
     t.equal(pids.length, 6)
     dev.child.kill(signal)
     t.equal((await dev.done).code, signal === 'SIGINT' ? 0 : null)
-    while (pids.some(lives)) await new Promise((resolve) => setTimeout(resolve, 50))
+    await waitFor('the members and etcd have exited', () => !pids.some(lives))
   }
   t.match(await leasehold(args), { code: 1, err: /was created with another --port or --secure/ })
 })

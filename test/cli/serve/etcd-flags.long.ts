@@ -10,6 +10,7 @@ import { parsePeering } from '#server/member/peering.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t from '#tap'
 import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
+import { PORT } from '../support/refused.js'
 
 const serve = commands.find(({ name }) => name === 'serve')!
 const settingsOf = (argv: readonly string[], env = {}) => resolveSettings(serve, argv, env).settings as never
@@ -144,7 +145,16 @@ t.test('unusable credential files are reported at startup, with their flag', asy
   await t.rejects(check({ keyFile: file('other', other.key) }), /other.*\(--etcd-cert and --etcd-key\)$/)
   await t.rejects(check({ passwordFile: file('empty', '\n') }), /empty: is empty \(--etcd-password-file\)$/)
   const [data, missing] = [join(folder, 'data'), join(folder, 'missing')]
-  const outcome = await leasehold(['serve', '--data', data, '--etcd', await brokenEtcd(), '--etcd-ca', missing])
+  const outcome = await leasehold([
+    'serve',
+    '--data',
+    data,
+    ...PORT,
+    '--etcd',
+    await brokenEtcd(),
+    '--etcd-ca',
+    missing,
+  ])
   t.match(outcome, { code: 1, err: `leasehold: ${missing}: no such file (--etcd-ca)\n` })
   t.notOk(existsSync(data), 'no directory is created')
 })

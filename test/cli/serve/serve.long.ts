@@ -34,8 +34,8 @@ t.test('a full disk loses no acknowledged write', { skip }, async (t) => {
   const meta = 'x'.repeat(1_000)
   for (let n = 0; n < 5_000 && server.child.exitCode === null; n++) {
     const response = await acquire(server.url, `full/${n}`, { meta }).catch(() => null)
-    if (response?.status !== 200) break
-    granted.push(n)
+    if (response === null) break
+    if (response.status === 200) granted.push(n)
   }
   const { code, err } = await server.done
   t.equal(code, 70)

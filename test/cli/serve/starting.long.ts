@@ -95,13 +95,14 @@ t.test(
 t.test('a lease, its fencing token and its history survive kill -9', async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
+  const startMs = performance.now()
   const granted = (await (await acquire(server.url, 'a/b')).json()) as { token: number }
   server.child.kill('SIGKILL')
   await server.done
   const again = await serving(t, data)
   const lease = (await (await fetch(`${again.url}/v1/leases/a%2Fb`)).json()) as { token: number; remainingMs: number }
   t.equal(lease.token, granted.token)
-  t.ok(lease.remainingMs > 590_000)
+  t.ok(lease.remainingMs > 600_000 - (performance.now() - startMs))
   const renewed = await inProcess(['lease', 'renew', 'a/b', '--token', String(granted.token), '--url', again.url])
   t.equal(renewed.code, 0)
   t.match(await inProcess(['history', '--verify', '--url', again.url]), { code: 0, out: /^verified 1 change / })

@@ -3,7 +3,7 @@
  * to start with one line and exit code 1, and behave the same both times. test/storage covers thousands of corruptions
  * in-process.
  */
-import { randomBytes } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -67,7 +67,7 @@ export async function populate(data: string, leases: number): Promise<Content> {
   const server = (await start(data)) as Server
   const put = async (n: number) => {
     const name = `damage/${n}`
-    const meta = randomBytes(768).toString('base64')
+    const meta = createHash('shake256', { outputLength: 768 }).update(name).digest('base64')
     const response = await fetch(`${server.url}/v1/leases/${encodeURIComponent(name)}`, {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },

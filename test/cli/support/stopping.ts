@@ -1,10 +1,11 @@
 /**
  * Stops a server under load, with a wait and a watch open. It must finish accepted requests, exit 0, and lose nothing.
  */
+
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
 import { scratch, serving } from '../../support/process.js'
+import { waitFor } from '../../support/until.js'
 
 export function acquire(url: string, name: string, more: object = {}): Promise<Response> {
   return fetch(`${url}/v1/leases/${encodeURIComponent(name)}`, {
@@ -24,7 +25,9 @@ export async function stopUnderLoad(t: Test): Promise<number> {
     for (let n = 0; !stopped; n++) {
       const name = `load/${id}/${n}`
       const response = await acquire(server.url, name).catch(() => null)
-      if (response === null || response.status === 503) return
+      if (response === null) return
+      // The server is shedding load, or stopping.
+      if (response.status === 503) continue
       t.equal(response.status, 200)
       granted.push(name)
     }
@@ -39,7 +42,7 @@ export async function stopUnderLoad(t: Test): Promise<number> {
     .then((response) => response.text())
     .catch(() => null)
   const workers = Array.from({ length: 16 }, (_, id) => worker(id))
-  while (granted.length < 200) await sleep(10)
+  await waitFor('200 leases are granted', () => granted.length >= 200)
   const startedMs = performance.now()
   server.child.kill('SIGTERM')
   server.child.kill('SIGTERM')
