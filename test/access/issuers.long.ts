@@ -1,4 +1,5 @@
 /** Fetched keys and groups in a cluster of real processes, through an issuer outage, a restart and a key rotation. */
+
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -8,8 +9,16 @@ import { ACCESS_LIMITS } from '#server/access/limits.js'
 import t from '#tap'
 import { inProcess, scratch } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 import { AccessFixture, eventually } from './fixture.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'
+
+/** Waits until the replicated state has this many key sets, which only a backup shows. */
+const keySetsStored = (url: string, admin: string, count: number) =>
+  waitFor(`${count} key sets are stored`, async () => {
+    const backup = await fetch(`${url}/v1/cluster/backup`, { headers: { authorization: `Bearer ${admin}` } })
+    return (await backup.text()).match(/"kid":"first"/g)?.length === count
+  })
 
 t.test('a JWT client keeps its lease while a member has no keys, and while the key rotates', async (t) => {
   const mock = await MockIssuer.start(t)
@@ -37,7 +46,11 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   const grant = async (groups: string) =>
     t.equal((await cli(`access role set r --allow lease:hold --for ${groups}`)).code, 0)
   const connect = (credentialFile: string, ...members: string[]) => {
-    const client = createClient({ endpoints: members.map((name) => cluster.url(name)), credentialFile, timeout: '1m' })
+    const client = createClient({
+      endpoints: members.map((name) => cluster.url(name)),
+      credentialFile,
+      timeout: HANG_MS,
+    })
     t.teardown(() => client.close())
     return client
   }
@@ -45,6 +58,7 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
     (await fetch(`${cluster.url(name)}/v1/access/whoami`, { headers: { authorization: `Bearer ${token}` } })).status
 
   await grant('group:ops,group~corp:ops')
+  await cluster.applied()
   const groups = [...Array.from({ length: 400 }, (_, at) => `team/${at}`), 'ops']
   const token = await mock.token({ groups })
   const lease = await connect(file('holder', token), restarted, follower).acquire('a', { ttl: '1h' })
@@ -54,8 +68,7 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   const evicted = t.rejects(waiting, { code: 'FORBIDDEN', message: /jwt~corp:alice lacks lease hold/ })
   await eventually(async () => JSON.parse((await cli('lease get a --json')).out).waiters === 1)
 
-  // Members store one key set a second.
-  await sleep(3 * ACCESS_LIMITS.keySetSyncMs)
+  await keySetsStored(cluster.url(leader), admin, 2)
   mock.respond = (response) => response.destroy()
   const restart = async () => {
     await cluster.kill(restarted)
@@ -111,7 +124,7 @@ t.test('a server is ready only with keys: stored ones count, but not after a res
     await fixture.allow('nobody', 'lease:read')
   }
   for (const fixture of [held, current]) await eventually(async () => (await statuses(fixture))[0] === 200)
-  await synced(current)
+  await keySetsStored(current.url, current.admin, 1)
   const backup = join(current.folder, 'backup')
   t.equal((await current.cli(`backup ${backup}`)).code, 0)
 

@@ -80,7 +80,7 @@ t.test('from etcd to Raft and back', WITH_ETCD, async (t) => {
   await check(etcd.url('n2'), 'from a snapshot in etcd')
 })
 
-t.test('a held format rejects allowances, but not their absence', { timeout: 60_000 }, async (t) => {
+t.test('a held format rejects allowances, but not their absence', async (t) => {
   const cluster = new ProcessCluster(t, { flags: ['--hold-format', '4'] })
   await cluster.serve('n1')
   const url = cluster.url('n1')

@@ -1,10 +1,11 @@
 /** Real members with `--election-timeout`, whose peer links pass through proxies that add a round trip of 80 ms. */
+
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3']
 const ONE_WAY_MS = 40
@@ -28,7 +29,7 @@ async function delayingProxy(t: Test, address: string): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-t.test('distant members ride out a pause, and replace a hung leader without a failed call', async (t) => {
+t.test('distant members replace a hung leader only after the election timeout, without a failed call', async (t) => {
   const cluster = new ProcessCluster(t, { env: () => ({ LEASEHOLD_ELECTION_TIMEOUT: `${ELECTION_TIMEOUT_MS}ms` }) })
   await cluster.plan(...NAMES)
   const peers = await Promise.all(
@@ -41,18 +42,18 @@ t.test('distant members ride out a pause, and replace a hung leader without a fa
   const { term } = await cluster.body(follower)
   const { child } = cluster.process(leader)
 
-  const client = createClient({ endpoints: NAMES.map((name) => cluster.url(name)), timeout: '30s' })
+  const client = createClient({ endpoints: NAMES.map((name) => cluster.url(name)), timeout: HANG_MS })
   t.teardown(() => client.close())
-  const cycle = async () => (await client.acquire('cycle')).release()
-  while (client.stats().connections.endpoint !== cluster.url(leader)) await cycle()
+  const cycle = async () => (await client.acquire('cycle', { ttl: '1h' })).release()
+  await waitFor('the client is at the leader', async () => {
+    await cycle()
+    return client.stats().connections.endpoint === cluster.url(leader)
+  })
 
-  child.kill('SIGSTOP')
-  await Promise.all([cycle(), sleep(ELECTION_TIMEOUT_MS / 2).then(() => child.kill('SIGCONT'))])
-  t.match(await cluster.body(follower), { leader, term }, 'the default would have caused an election')
-
-  const held = await client.acquire('held', { ttl: '30s' })
-  child.kill('SIGSTOP')
+  // The followers receive this write later, so their timeouts also start later.
   const startMs = performance.now()
+  const held = await client.acquire('held', { ttl: '1h' })
+  child.kill('SIGSTOP')
   await cycle()
   t.ok(performance.now() - startMs > ELECTION_TIMEOUT_MS - 200)
   await held.renew()

@@ -1,4 +1,5 @@
 /** A light client workload that records every request and its outcome for the history checkers. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, type Lease, LeaseHeldError, LeaseLostError } from '@leasehold/client'
 import { type ChaosRead, PREFIX } from '../chaos/history.js'
@@ -6,6 +7,7 @@ import { ttlMsOf } from '../chaos/load.js'
 import type { Outcome } from '../kill/history.js'
 import { Recorder, type RequestSpec } from '../kill/recorder.js'
 import { seededDraw } from '../support/random.js'
+import { waitFor } from '../support/until.js'
 
 const INTERVAL_MS = 15
 /** Lease names that all clients contend for. */
@@ -26,7 +28,7 @@ export class RecordedLoad {
   /** Resolves once `count` more writes have been acknowledged. */
   async progress(count: number): Promise<void> {
     const wanted = this.recorder.acknowledged + count
-    while (this.recorder.acknowledged < wanted) await sleep(5)
+    await waitFor(`${count} more writes are acknowledged`, () => this.recorder.acknowledged >= wanted)
   }
 
   async stop(): Promise<void> {

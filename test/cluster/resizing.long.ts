@@ -2,11 +2,13 @@
  * Resizes a cluster of real servers from one member to five and back to one, following docs/operations/membership.md.
  * Clients keep running: none may see an error, and no acknowledged write may be lost.
  */
+
 import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { checkChaos } from '../chaos/checker.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS } from '../support/until.js'
 import { RecordedLoad } from './recorded-load.js'
 
 const NAMES = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
@@ -44,7 +46,7 @@ t.test('a cluster grows from one member to five and shrinks back to one under lo
   const endpoints = NAMES.map((name) => cluster.url(name))
   const clients: Client[] = []
   t.teardown(() => Promise.all(clients.map((one) => one.close())))
-  for (let n = 1; n <= CLIENTS; n++) clients.push(createClient({ endpoints, name: `client-${n}`, timeout: '60s' }))
+  for (let n = 1; n <= CLIENTS; n++) clients.push(createClient({ endpoints, name: `client-${n}`, timeout: HANG_MS }))
   const [first] = clients as [Client]
   const held = await first.acquire('held', { ttl: '1h' })
   const load = new RecordedLoad(clients)

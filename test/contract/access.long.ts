@@ -2,6 +2,7 @@
  * Runs the lease contract against `dev --secure` (three members with TLS and API keys), and checks that its peer ports,
  * command lines and logs leak nothing.
  */
+
 import { readFileSync } from 'node:fs'
 import { connect as plain, type Socket } from 'node:net'
 import { buffer } from 'node:stream/consumers'
@@ -12,6 +13,7 @@ import { decodeHandshake, encodeHandshake, VERSIONS } from '#server/peers/handsh
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { inProcess, leasehold, MAIN, scratch, startLeasehold } from '../support/process.js'
+import { STABLE_DEV } from '../support/process-cluster.js'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'
 
@@ -20,7 +22,11 @@ const read = (path: string) => readFileSync(path, 'utf8')
 async function devSecure(t: Test) {
   const data = scratch(t)
   const [port] = await freePorts(6)
-  const dev = startLeasehold(['dev', '--secure', '--data', data, '--port', String(port), '--log-level', 'debug'])
+  const dev = startLeasehold(
+    ['dev', '--secure', '--data', data, '--port', String(port), '--log-level', 'debug'],
+    {},
+    STABLE_DEV,
+  )
   const end = () => {
     dev.child.kill('SIGINT')
     return dev.done
@@ -72,12 +78,12 @@ t.test('peer ports reject untrusted and client certificates, and no command line
   }
   const { LEASEHOLD_CREDENTIAL_FILE: _, ...others } = env
   const inner = await leasehold(
-    ['run', 'a', '--credential-file', files.admin, '--', process.execPath, MAIN, 'access', 'whoami'],
+    ['run', 'a', '--ttl', '1h', '--credential-file', files.admin, '--', process.execPath, MAIN, 'access', 'whoami'],
     others,
   )
   t.match(inner, { code: 0, out: /principal +admin/ }, 'the child of `run` inherits its credential')
   const key = read(files.admin).trim()
-  const listed = await leasehold(['run', 'a', '--', 'ps', '-eww', '-o', 'args'], {
+  const listed = await leasehold(['run', 'b', '--ttl', '1h', '--', 'ps', '-eww', '-o', 'args'], {
     ...others,
     LEASEHOLD_CREDENTIAL: key,
   })

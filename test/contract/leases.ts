@@ -2,13 +2,15 @@
  * The lease contract: tests that every implementation must pass unchanged, from the bare state machine to real servers.
  * Each lease name is used once, so all tests can share one target. Tests rely only on lower bounds of elapsed time.
  */
+
 import { ERRORS, type ErrorCode, GRANTED, HELD, OFFERED, OK, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { tokenOf } from '../support/replies.js'
+import { waitFor } from '../support/until.js'
 import { Client, type ContractTarget } from './target.js'
 
 const TTL_MS = 400
-const LONG_MS = 60_000
+const LONG_MS = 600_000
 
 let names = 0
 const uniqueName = (noun: string): string => `contract/${noun}/${++names}`
@@ -50,9 +52,9 @@ const GRANTS: Record<string, ContractCheck> = {
   'a renewal restores the full TTL and keeps the fencing token': async (t, target) => {
     const a = await Client.connect(target, 'a')
     const name = uniqueName('renew')
-    const token = expectGranted(t, await a.acquire(name, { ttlMs: 5_000 }), 'acquire')
+    const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await target.advance(500)
-    t.same((await a.renew(name, token)).fields.slice(0, 3), [token, 5_000, 5_000])
+    t.same((await a.renew(name, token)).fields.slice(0, 3), [token, LONG_MS, LONG_MS])
   },
 
   'a lease that is not renewed expires, and later renewals fail': async (t, target) => {
@@ -271,6 +273,8 @@ const WAITING: Record<string, ContractCheck> = {
     await b.queue(name)
     b.disconnect()
     await target.advance(5_600)
+    // A real server may notice the disconnect late. Virtual time does not advance meanwhile.
+    await waitFor('the waiter is removed', async () => (await target.lease(name))?.waiters === 0)
     await a.release(name, token)
     expectGranted(t, await c.acquire(name), 'the queue is empty')
   },

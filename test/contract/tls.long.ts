@@ -1,7 +1,7 @@
 /** End-to-end tests of TLS between server processes and with clients: own and shared certificates, and server names. */
+
 import type { RequestListener } from 'node:http'
 import { createServer } from 'node:https'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { TLSSocket } from 'node:tls'
 import { createClient } from '@leasehold/client'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
@@ -11,6 +11,7 @@ import { CertificateFiles } from '../support/certificate-files.js'
 import { listenOnFreePort } from '../support/listen.js'
 import { inProcess, leasehold } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS, waitFor } from '../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
@@ -30,15 +31,15 @@ t.test('three members with mutual TLS serve clients and survive the loss of the 
   await Promise.all(NAMES.map((name) => cluster.process(name).waitForOutput('"event":"serving"')))
   const { cert, key, ca } = files.write('client', clients.issue('billing'), [members])
   const endpoints = NAMES.map((name) => cluster.url(name).replace('http', 'https'))
-  const client = createClient({ endpoints, tls: { cert, key, ca }, timeout: '30s' })
+  const client = createClient({ endpoints, tls: { cert, key, ca }, timeout: HANG_MS })
   t.teardown(() => client.close())
-  const lease = await client.acquire('a', { ttl: '1m' })
+  const lease = await client.acquire('a', { ttl: '1h' })
   const env = { LEASEHOLD_URL: endpoints.join(), LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key }
   const status = async () => JSON.parse((await inProcess(['cluster', 'status', '--json'], env)).out)
-  const { leader } = await status()
+  const leader = await waitFor('the leader is known', async () => (await status()).leader)
   await cluster.kill(leader)
   await lease.renew()
-  while ([null, leader].includes((await status()).leader)) await sleep(50)
+  await waitFor('another member leads', async () => ![null, leader].includes((await status()).leader))
   t.match(await inProcess(['lease', 'get', 'a'], env), { code: 0, out: /token +1/ })
 })
 
@@ -64,14 +65,14 @@ for (const engine of ['raft', 'etcd']) {
     await Promise.all(NAMES.map((name) => start(name).waitForOutput('"event":"serving"')))
     const urls = NAMES.map((name) => cluster.url(name).replace('http://127.0.0.1', 'https://localhost'))
     for (const url of urls) {
-      const client = createClient({ endpoints: [url], tls: { ca, servername: SERVICE }, timeout: '30s' })
+      const client = createClient({ endpoints: [url], tls: { ca, servername: SERVICE }, timeout: HANG_MS })
       t.teardown(() => client.close())
-      await t.resolves(client.acquire(`through/${new URL(url).port}`))
+      await t.resolves(client.acquire(`through/${new URL(url).port}`, { ttl: '1h' }))
     }
     const env = { LEASEHOLD_URL: urls.join(), LEASEHOLD_CA: ca }
     t.match(await inProcess(['status'], env), { code: 3, err: /other names: .*--tls-server-name.*lh.prod.svc/ })
     const print = ['--', process.execPath, '-p', 'process.env.LEASEHOLD_TLS_SERVER_NAME']
-    t.match(await leasehold(['run', 'job', '--tls-server-name', SERVICE, ...print], env), {
+    t.match(await leasehold(['run', 'job', '--ttl', '1h', '--tls-server-name', SERVICE, ...print], env), {
       code: 0,
       out: `${SERVICE}\n`,
     })

@@ -1,9 +1,11 @@
 /** A flood of connections cannot use up the file descriptors that storage needs. */
+
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
 import t from '#tap'
 import { startServer } from '../support/process.js'
+import { waitFor } from '../support/until.js'
 
 t.test('the connection limit reserves descriptors for storage', async (t) => {
   for (const [files, connectionsMax, connectionsOverMax] of [
@@ -42,9 +44,7 @@ t.test(
     t.match([refused.status, await refused.json()], [503, { code: 'LIMIT_REACHED', detail: /at most 87 connections/ }])
     t.equal((await fetch(`${server.url}/healthz`)).status, 200)
     for (const socket of sockets) socket.destroy()
-    let answer = await put()
-    while (answer.status === 503) answer = await put()
-    t.equal(answer.status, 200)
+    await waitFor('a write succeeds', async () => (await put()).status === 200)
     const { code, signal } = await server.end('SIGTERM')
     t.same({ code, signal }, { code: 0, signal: null })
   },
