@@ -13,6 +13,8 @@ const BUNDLE = { ...COMMON, bundle: true, splitting: true, format: 'esm' }
 
 /** The modules that start a process or a thread. */
 const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'leveldb/scan-worker']
+/** The watchdog may import this after an upgrade has replaced every chunk, so its file name must have no hash. */
+const DISPATCH = { in: compiled('server', 'cli/framework/dispatch.js'), out: 'cli/framework/dispatch' }
 /** LevelDB, and the optional accelerators of `ws`. */
 const NATIVE = ['level', 'bufferutil', 'utf-8-validate']
 /** Bundled CommonJS packages still `require` Node's built-in modules. */
@@ -32,7 +34,7 @@ export async function bundleServer(outdir, moreEntryPoints = []) {
   const programs = PROGRAMS.map((path) => ({ in: compiled('server', `${path}.js`), out: `cli/${basename(path)}` }))
   const { metafile } = await build({
     ...BUNDLE,
-    entryPoints: [...programs, ...moreEntryPoints],
+    entryPoints: [...programs, DISPATCH, ...moreEntryPoints],
     outdir,
     chunkNames: 'cli/[name]-[hash]',
     external: NATIVE,

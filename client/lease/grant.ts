@@ -216,3 +216,6 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.lose(slept ? 'suspended' : tried ? 'unreachable' : 'expired')
   }
 }
+
+// esbuild renames a class that refers to itself.
+Object.defineProperty(Grant, 'name', { value: 'Grant' })

@@ -173,6 +173,9 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
+// esbuild renames a class that refers to itself.
+Object.defineProperty(TestCluster, 'name', { value: 'TestCluster' })
+
 /**
  * Creates an in-memory cluster, and resolves once it is serving. Time passes only during `advance()` and `until()`.
  *

@@ -80,3 +80,6 @@ export class TestMember implements Acceptor {
     await this.#store.close()
   }
 }
+
+// esbuild renames a class that refers to itself.
+Object.defineProperty(TestMember, 'name', { value: 'TestMember' })

@@ -224,6 +224,9 @@ export class Credentials {
   }
 }
 
+// esbuild renames a class that refers to itself.
+Object.defineProperty(Credentials, 'name', { value: 'Credentials' })
+
 async function readIdentity(
   { paths, uses, sharesAuthorities, clock }: CredentialsOptions,
   authorities: Authorities | null,

@@ -2,7 +2,7 @@
  * Packs each package, and runs it with only its declared dependencies. Those are linked from the clone, so they have the
  * lockfile's versions, and no registry is needed.
  */
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, posix } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import t, { containing } from '#tap'
@@ -58,17 +58,32 @@ async function evaluate(folder: string, body: string, ...flags: string[]): Promi
   return JSON.parse(await run(folder, process.execPath, ...NO_REQUIRE_ESM, ...flags, 'program.cjs'))
 }
 
+function classNames(module: object): string[] {
+  const classes = Object.values(module).filter((value) => typeof value === 'function' && /^class\b/.test(`${value}`))
+  return classes.map(({ name }) => name).sort()
+}
+
 for (const installed of [all, client, server, protocol]) {
   const { name, source, folder, home, entryPoints } = installed
+  const loaders = [all, client].includes(installed) ? LOADERS : ['await import']
+  const importUnbundled = () =>
+    Promise.all(entryPoints.map((entry) => import(entry.replace(/^leasehold/, '@leasehold/client'))))
 
   t.test(`${name}: the tarball has every assembled file, and each entry point has all its exports`, async (t) => {
     const filesIn = (root: string) => readdirSync(join(root, 'dist'), { recursive: true }).sort()
     t.same(filesIn(home), filesIn(source))
-    const unbundled = entryPoints.map((entry) => import(entry.replace(/^leasehold/, '@leasehold/client')))
-    const expected = (await Promise.all(unbundled)).map((module) => Object.keys(module).sort())
-    for (const load of [all, client].includes(installed) ? LOADERS : ['await import']) {
+    const expected = (await importUnbundled()).map((module) => Object.keys(module).sort())
+    for (const load of loaders) {
       const lists = entryPoints.map((entry) => `Object.keys(${load}('${entry}')).sort()`)
       t.same(await evaluate(folder, `return [${lists.join()}]`), expected, load)
+    }
+  })
+
+  t.test(`${name}: every exported class keeps its name`, async (t) => {
+    const expected = (await importUnbundled()).map(classNames)
+    for (const load of loaders) {
+      const modules = entryPoints.map((entry) => `${load}('${entry}')`)
+      t.same(await evaluate(folder, `return [${modules.join()}].map(${classNames})`), expected, load)
     }
   })
 }
@@ -149,4 +164,20 @@ t.test('the files that the bundle finds through import.meta.url exist', async (t
   const paths = [...code.matchAll(/new URL\d*\("(.+?)", import\.meta\.url\)/g)].map(([, path]) => path!)
   t.ok(paths.includes('./scan-worker.js'))
   for (const path of paths) t.ok(existsSync(join(folder, path)), path)
+})
+
+t.test('running processes survive an upgrade, which deletes their chunks', async (t) => {
+  const { folder, home } = await install('.')
+  const cli = join(home, 'dist/cli')
+  const member = await serve(t, folder, process.execPath, join(cli, 'main.js'))
+  const chunks = readdirSync(cli).filter((name) => /-[A-Z\d]{8}\.js$/.test(name))
+  t.not(chunks.length, 0)
+  for (const name of chunks) rmSync(join(cli, name))
+
+  for (const path of ['console/main.js', 'openapi.json', 'metrics'])
+    t.equal((await fetch(`${member.url}/${path}`)).status, 200, path)
+  await assertInstallWorks(t, folder, 'leasehold', member)
+  const imports = [...readFileSync(join(cli, 'watchdog.child.js'), 'utf8').matchAll(/import\("(.+?)"\)/g)]
+  t.not(imports.length, 0)
+  for (const [, path] of imports) t.ok(existsSync(join(cli, path!)), `the watchdog finds ${path}`)
 })

@@ -1,7 +1,7 @@
-/** Serves the OpenAPI document. It is rarely requested, so its builder is loaded and run on first use. */
+/** Serves the OpenAPI document. It is rarely requested, so it is built on first use. */
 import type { RouteOptions } from 'fastify'
 import type { App, Context } from '../context.js'
-import type { ResponseHeader } from '../openapi/document.js'
+import { buildDocument, type ResponseHeader } from '../openapi/document.js'
 import { tagOf } from '../openapi/tags.js'
 
 declare module 'fastify' {
@@ -18,7 +18,7 @@ declare module 'fastify' {
 }
 
 /** Call before registering routes, to check and record them. Returns a function that builds the document once. */
-export function describeRoutes(app: App, { version }: Pick<Context, 'version'>): () => Promise<string> {
+export function describeRoutes(app: App, { version }: Pick<Context, 'version'>): () => string {
   const routes = new Map<string, RouteOptions>()
   app.addHook('onRoute', (route) => {
     const { method, url, schema: { hide, operationId } = {} } = route
@@ -28,19 +28,17 @@ export function describeRoutes(app: App, { version }: Pick<Context, 'version'>):
     if (tagOf(url) === undefined) throw new Error(`${method} ${url} has no tag: add its path to openapi/tags.ts`)
     routes.set(operationId, route)
   })
-  let document: Promise<string> | undefined
+  let document: string | undefined
   return () => {
-    document ??= import('../openapi/document.js').then(({ buildDocument }) =>
-      JSON.stringify(buildDocument([...routes.values()], version)),
-    )
+    document ??= JSON.stringify(buildDocument([...routes.values()], version))
     return document
   }
 }
 
-export function openapiRoute(app: App, document: () => Promise<string>): void {
+export function openapiRoute(app: App, document: () => string): void {
   app.get(
     '/openapi.json',
     { config: { ignoresAccept: true, needs: 'principal' }, schema: { hide: true } },
-    async (_request, reply) => reply.type('application/json').send(await document()),
+    async (_request, reply) => reply.type('application/json').send(document()),
   )
 }

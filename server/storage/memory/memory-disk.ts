@@ -352,6 +352,9 @@ export class MemoryDisk implements Disk {
   }
 }
 
+// esbuild renames a class that refers to itself.
+Object.defineProperty(MemoryDisk, 'name', { value: 'MemoryDisk' })
+
 function withFlippedBit(bytes: Uint8Array, at: number, mask: number): Uint8Array {
   const copy = Uint8Array.from(bytes)
   copy[at]! ^= mask
