@@ -22,6 +22,8 @@ const DEFINE_REQUIRE = `import { createRequire as __createRequire } from 'node:m
 const require = __createRequire(import.meta.url);`
 /** The shim must run before `ws` loads. In one file it could not, because imports are evaluated first. */
 const WS_LOADERS = ['./require-shim.js', './ws.cjs']
+/** esbuild exports getters that cannot be redefined, so `jest.spyOn` would throw. Chunks need them for live bindings. */
+const PLAIN_EXPORTS = "module.exports = Object.defineProperty({ ...module.exports }, '__esModule', { value: true });"
 
 export const entryPointsOf = (workspace) =>
   entriesOf(workspace).map(({ path }) => ({ in: compiled(workspace, `${path}.js`), out: path }))
@@ -61,8 +63,11 @@ export async function bundleClient(outdir) {
 /** Converts the client's bundle file by file, because esbuild can split only ES modules into chunks. */
 export async function convertToCommonJs(bundle, outdir) {
   const modules = readdirSync(bundle, { recursive: true }).filter((path) => path.endsWith('.js'))
-  const entryPoints = modules.map((path) => join(bundle, path))
-  await build({ ...COMMON, entryPoints, outdir, format: 'cjs', banner: { js: "'use strict';" } })
+  const entryPoints = entriesOf('client').map(({ path }) => join(bundle, `${path}.js`))
+  const chunks = modules.map((path) => join(bundle, path)).filter((path) => !entryPoints.includes(path))
+  const options = { ...COMMON, outbase: bundle, outdir, format: 'cjs', banner: { js: "'use strict';" } }
+  await build({ ...options, entryPoints: chunks })
+  await build({ ...options, entryPoints, footer: { js: PLAIN_EXPORTS } })
   cpSync(join(bundle, 'ws.cjs'), join(outdir, 'ws.cjs'))
   writeFileSync(join(outdir, 'package.json'), '{ "type": "commonjs" }\n')
 }

@@ -133,6 +133,15 @@ for (const { name, folder, entryPoints } of [all, client]) {
     })
   }
 
+  t.test(`${name}: mocking libraries can replace every CommonJS export`, async (t) => {
+    const program = `
+      const modules = ${JSON.stringify(entryPoints)}.map((entry) => require(entry))
+      const fixed = modules.flatMap((module) =>
+        Object.keys(module).filter((key) => !Reflect.defineProperty(module, key, { get: () => 'mock' })))
+      return { fixed, esModule: modules.every((module) => module.__esModule) }`
+    t.same(await evaluate(folder, program), { fixed: [], esModule: true })
+  })
+
   t.test(`${name}: the public types compile in both module systems, without @types/node`, async (t) => {
     const imports = entryPoints.filter((entry) => !entry.endsWith('/internals'))
     const text = imports.map((entry, at) => `export * as entry${at} from '${entry}'\n`).join('')
