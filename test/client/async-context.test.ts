@@ -54,7 +54,8 @@ claim("an abort is not forwarded in the aborter's context", async (t, cluster) =
   const calls = [
     storage.run('a', () => client.withLease('n', options, (_, signal) => listen('withLease', signal))),
     storage.run('b', () => pool.route('t', (_, { signal }) => listen('route', signal), options)),
-    storage.run('c', () => pool.route('t', (_, { signal }) => void listen('streaming', signal), options)),
+    // Like a response, the result keeps the link to the caller's signal from being collected.
+    storage.run('c', () => pool.route('t', (_, { signal }) => ({ ended: listen('streaming', signal) }), options)),
     storage.run('d', () => pool.serve('x', () => 'idle', { ...options, health })),
   ]
   const settled = Promise.allSettled(calls)

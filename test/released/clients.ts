@@ -37,7 +37,9 @@ export function program(since: Release['version'], name: string, run: (t: Test, 
       const library = release === null ? current : releasedLibrary(release)
       const url = urls.get(library) ?? (await servingAtMidMonth(t)).url
       urls.set(library, url)
-      await using client = library.createClient({ endpoints: [url], timeout: HANG_MS })
+      // A repeated take could be charged twice. 0.1.0 lacks the option.
+      const attempts = release?.version === '0.1.0' ? {} : { attemptTimeout: 60_000 }
+      await using client = library.createClient({ endpoints: [url], timeout: HANG_MS, ...attempts })
       await run(test, { library, url, client })
     })
   }

@@ -113,7 +113,7 @@ t.test('0.2.0: plans, pools and access control', async (t) => {
   const { token } = await run(0, 'pool join p w1 --zone a --weight 2 --ttl 1h --json')
   await run(0, `pool join p w1 --token ${token}`)
   await waitFor('the worker is up', async () => (await run(0, 'pool workers p --json')).workers[0].state === 'up')
-  t.match(await run(0, 'pool shard p acme --lookback --json'), { workers: ['w1'] })
+  t.match(await run(0, 'pool shard p acme --json'), { workers: ['w1'] })
   t.match(await run(0, 'pool list --json'), { pools: [{ name: 'p', shardSize: 2 }] })
   await run(0, 'pool explain p acme')
   await run(0, 'pool blast-radius p --zone a --sample 100')
