@@ -10,7 +10,8 @@ import { ProcessCluster } from '../../support/process-cluster.js'
 import { HANG_MS } from '../../support/until.js'
 
 const POLL_MS = 50
-const REQUEST_MS_MAX = 10_000
+/** With the longest election timeout, a member takes over 10 s to reject a request for lack of a quorum. */
+const REQUEST_MS_MAX = 60_000
 /** etcd's defaults would add a second or two to each start and election. */
 const FAST_ELECTIONS = ['--heartbeat-interval', '30', '--election-timeout', '300']
 
