@@ -1,5 +1,5 @@
 /**
- * The bytes of formats 2 to 4, for every request, log record and reply. 0.3.0 wrote or accepted each vector in
+ * The bytes of formats 2 to 5, for every request, log record and reply. A release wrote or accepted each vector in
  * golden.json. If one fails, fix the product: a vector never changes.
  */
 import { readFileSync } from 'node:fs'
@@ -69,15 +69,11 @@ t.test('every operation of a released format has vectors', async (t) => {
     operations
       .filter(
         ([name, one]) =>
-          !('format' in one && one.format > 4) && !vectors.some((v) => (v.operation ?? v.reply) === name),
+          !('format' in one && one.format > 5) && !vectors.some((v) => (v.operation ?? v.reply) === name),
       )
       .map(([name]) => name)
   const logged = declared.filter(([, { kind }]) => kind !== 'query')
   t.strictSame(lacking(logged, golden.records), [])
-  // A query declares no format.
-  const unreleased = ['keyGrant', 'quotaUsage']
-  t.strictSame(
-    [lacking(overSessions, golden.requests), lacking(overSessions, golden.replies)],
-    [unreleased, unreleased],
-  )
+  t.strictSame(lacking(overSessions, golden.requests), [])
+  t.strictSame(lacking(overSessions, golden.replies), [])
 })
