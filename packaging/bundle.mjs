@@ -2,8 +2,8 @@
  * Bundles the compiler's output with esbuild, unminified and with source maps. Code that several entry points use goes
  * into shared chunks, so each class exists once, and an entry point loads only what it imports.
  */
-import { cpSync, readdirSync, writeFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { basename, dirname, join, posix } from 'node:path'
 import { build } from 'esbuild'
 import { licenseNotices } from './licenses.mjs'
 import { compiled, entriesOf, manifestOf, ROOT } from './workspaces.mjs'
@@ -44,6 +44,11 @@ export async function bundleServer(outdir, moreEntryPoints = []) {
     sourcesContent: false,
     metafile: true,
   })
+  // A process of 0.4.0 that runs during an upgrade starts these by their unbundled paths.
+  for (const path of PROGRAMS.filter((path) => dirname(path) !== 'cli')) {
+    mkdirSync(join(outdir, dirname(path)), { recursive: true })
+    writeFileSync(join(outdir, `${path}.js`), `import '${posix.relative(dirname(path), 'cli')}/${basename(path)}.js'\n`)
+  }
   writeFileSync(join(outdir, 'cli/licenses.txt'), licenseNotices(metafile, ROOT))
   cpSync(compiled('server', 'http/console-assets'), join(outdir, 'http/console-assets'), { recursive: true })
 }

@@ -190,3 +190,11 @@ t.test('running processes survive an upgrade, which deletes their chunks', async
   t.not(imports.length, 0)
   for (const [, path] of imports) t.ok(existsSync(join(cli, path!)), `the watchdog finds ${path}`)
 })
+
+t.test('the scripts that a running 0.4.0 starts keep their paths', async (t) => {
+  for (const path of ['cli/run/watchdog.child.js', 'leveldb/scan-worker.js']) {
+    const script = join(all.home, 'dist', path)
+    const [, target = ''] = /^import '(.*)'/.exec(readFileSync(script, 'utf8')) ?? []
+    t.equal(join(dirname(script), target), join(all.home, 'dist/cli', posix.basename(path)))
+  }
+})

@@ -49,7 +49,9 @@ function kill(state: WatchdogState): void {
 async function pollLease(state: WatchdogState): Promise<void> {
   const { name, token, shared, url, env } = state
   const only = shared ? ['--token', String(token)] : []
-  const response = JSON.parse((await runCli(env, 'lease', 'get', name, ...only, '--json', '--url', url)) || '{}')
+  // A failure, as when the package is being replaced, must not end this process: it still has to kill the command.
+  const printed = await runCli(env, 'lease', 'get', name, ...only, '--json', '--url', url).catch(() => '')
+  const response = JSON.parse(printed || '{}')
   if (response.code === 'LEASE_NOT_FOUND' || (response.token ?? token) !== token) kill(state)
   else pollTimer = setTimeout(pollLease, LEASE_POLL_MS, state)
 }

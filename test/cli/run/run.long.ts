@@ -2,7 +2,7 @@
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, readFileSync } from 'node:fs'
+import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -165,6 +165,19 @@ t.test('the watchdog of a frozen run ends the command by its own clock', async (
   await killed(pid)
   for (const { child } of [own, frozen]) child.kill('SIGCONT')
   t.match(await frozen.done, { code: 76 })
+})
+
+t.test('the watchdog of a frozen run ends the command even if the package has been removed', async (t) => {
+  const home = scratch(t)
+  for (const path of ['package.json', 'dist/cli']) cpSync(path, join(home, path), { recursive: true })
+  // Long enough for the watchdog to poll the lease first, for which it loads the CLI.
+  const args = runs.args('removed', ['--ttl', '20s'], 'sh', '-c', 'echo $$; exec sleep 600')
+  const { child, printed, closed } = asJob([process.execPath, join(home, 'dist/cli/main.js'), ...args])
+  const [, pid] = await printed(/^(\d+)\n/)
+  child.kill('SIGSTOP')
+  rmSync(join(home, 'dist/cli/framework'), { recursive: true })
+  await killed(pid).finally(() => child.kill('SIGCONT'))
+  t.same(await closed, [76, null])
 })
 
 t.test('the watchdog of a killed run ends the command, and then releases the lease', async (t) => {
