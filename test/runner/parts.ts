@@ -17,7 +17,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** The gate's randomized tests are in `properties`, which gives them fresh seeds. Its other tests are in no part. */
-function partOf(file: string): string | undefined {
+export function partOf(file: string): string | undefined {
   if (kindOf(file) === 'soak') return Object.keys(PARTS).find((part) => isUnder(file, PARTS[part]!))
   return isSeeded(file) ? 'properties' : undefined
 }

@@ -1,8 +1,6 @@
 /** Runs one job in a child process, and collects its output. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { kindOf } from './files.js'
 import type { Job } from './plan.js'
@@ -11,42 +9,27 @@ import type { Output } from './tally.js'
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 /** Replace tap's default of 30 s. Long enough for a busy machine, and still end a hang. */
 const TIMEOUT_MINUTES = { test: 20, long: 25, soak: 120 }
-/** A background job can be starved for as long as the other jobs run. */
-const BACKGROUND_FACTOR = 3
 /** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
 const GRACE_MS = 60_000
 /** A larger young generation saves about a tenth of the CPU time. */
 const NODE_FLAGS = ['--enable-source-maps', '--max-semi-space-size=64']
-const NICEST = '19'
 
 const children = new Set<ChildProcess>()
-// Background jobs have their own sessions, which signals from the terminal do not reach.
+// npm and supervisors signal only this process.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   process.once(signal, () => {
     for (const child of children) child.kill(signal)
     process.kill(process.pid, signal)
   })
 
-/** Linux shares the CPU between sessions before it considers the priorities of processes. */
-async function lowerSessionPriority(pid: number): Promise<void> {
-  await writeFile(`/proc/${pid}/autogroup`, NICEST).catch(async ({ code }: NodeJS.ErrnoException) => {
-    // Only root may do this more than ten times a second. Any other error means that there are no such groups.
-    if (code === 'EAGAIN') await sleep(100).then(() => lowerSessionPriority(pid))
-  })
-}
-
-export async function runJob({ files, lane }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
-  const background = lane === 'background'
-  const timeoutMs = TIMEOUT_MINUTES[kindOf(files[0]!)!] * 60_000 * (background ? BACKGROUND_FACTOR : 1)
-  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...NODE_FLAGS, LOAD]
-  const child = spawn(command[0]!, [...command.slice(1), ...files], {
+export async function runJob({ files }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
+  const timeoutMs = TIMEOUT_MINUTES[kindOf(files[0]!)!] * 60_000
+  const child = spawn(process.execPath, [...NODE_FLAGS, LOAD, ...files], {
     // Extra certificates delay the start of every Node.js process, and tests bring their own.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],
-    detached: background,
   })
   children.add(child)
-  if (background) void lowerSessionPriority(child.pid!)
   const output = { stdout: '', stderr: '' }
   for (const name of ['stdout', 'stderr'] as const)
     child[name].setEncoding('utf8').on('data', (text: string) => {

@@ -6,9 +6,9 @@ import { setImmediate } from 'node:timers/promises'
 import { parse } from 'yaml'
 import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
-import { compiled, isSeeded, isUnder, kindOf, select, testFiles } from './files.js'
+import { compiled, isSeeded, isUnder, select, testFiles } from './files.js'
 import { PARTS, selectParts } from './parts.js'
-import { JOBS_MAX, type Lane, plan, SLOWEST, schedule, VIRTUAL } from './plan.js'
+import { JOBS_MAX, plan, SLOWEST, schedule, VIRTUAL } from './plan.js'
 
 const ALL = testFiles()
 const GATE = select(ALL, [], ['test', 'long'])
@@ -58,22 +58,21 @@ t.test('a test is randomized if it imports the seed through any module', async (
   t.equal(isSeeded('test/simulation/raft.long.ts'), false)
 })
 
-t.test('each lane runs as many jobs as it may, and only background jobs overlap an exclusive one', async (t) => {
-  const files = ['a/N.soak', 'a/N.long', 'simulation/N.long'].flatMap((name) =>
-    [1, 2, 3, 4, 5, 6].map((n) => `test/${name.replace('N', `${n}`)}.ts`),
-  )
-  const running: Record<Lane, number> = { background: 0, shared: 0, exclusive: 0 }
-  const most = { ...running }
-  const ended: string[] = []
-  await schedule(plan(files), async ({ name, lane }) => {
-    most[lane] = Math.max(most[lane], ++running[lane])
-    if (kindOf(name) === 'soak') t.match(running, { shared: 0, background: JOBS_MAX.background })
-    for (let turn = 0; turn < (lane === 'background' ? 20 : 1); turn++) await setImmediate()
-    running[lane]--
-    ended.push(name)
+t.test("jobs overlap, except for the soak's tests in real time", async (t) => {
+  const long = Array.from({ length: JOBS_MAX }, (_, at) => `test/a/${at}.long.ts`)
+  const alone = ['test/a/x.soak.ts', 'test/a/y.soak.ts']
+  const starts: [file: string, running: number][] = []
+  let running = 0
+  await schedule(plan([...alone, ...long, 'test/simulation/x.soak.ts']), async ({ name }) => {
+    starts.push([name, ++running])
+    await setImmediate()
+    running--
   })
-  t.same(most, JOBS_MAX)
-  t.same(ended.sort(), files.sort())
+  t.same(starts, [
+    ['test/simulation/x.soak.ts', 1],
+    ...long.map((file, at) => [file, Math.min(at + 2, JOBS_MAX)]),
+    ...alone.map((file) => [file, 1]),
+  ])
 })
 
 /** Runs an entry point on files with the given code. Returns its exit code, and its summary without the time. */

@@ -6,12 +6,19 @@ import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { SEED_MAX, seedOf } from '../support/seed.js'
 import { isSeeded, testFiles } from './files.js'
-import { PARTS, selectParts } from './parts.js'
+import { PARTS, partOf, selectParts } from './parts.js'
 import { hasFailed, parseOrExit, printSummary, runSuite } from './suite.js'
 import type { Tally } from './tally.js'
 
 const USAGE = `usage: npm run soak -- [--minutes M] [--seed S] [--require-programs] [--list] [PART]...
-parts: ${Object.keys(PARTS).join(', ')}`
+
+  --minutes M          repeat the randomized tests with fresh seeds, and start nothing new after M minutes
+  --seed S             the first round's seed, instead of a fresh one
+  --require-programs   fail a test that is skipped for lack of a program
+  --list               print the files instead of running them
+
+The default is all parts, which test/README.md describes:
+  ${Object.keys(PARTS).join(', ')}`
 const MINUTES_MAX = 7 * 24 * 60
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean', default: false } as const
@@ -53,5 +60,5 @@ async function soak(): Promise<boolean> {
 }
 
 if (values.help) console.log(USAGE)
-else if (values.list) console.log(files.join('\n'))
+else if (values.list) console.log(files.map((file) => `${partOf(file)!.padEnd(12)}${file}`).join('\n'))
 else process.exitCode = (await soak()) ? 0 : 1

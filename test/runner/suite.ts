@@ -14,7 +14,7 @@ export interface SuiteOptions {
 }
 
 const LOGS = '.tap/logs'
-const PROGRESS_MS = 120_000
+const PROGRESS_MS = 60_000
 /** Reasons to skip that no installation removes, and that `requirePrograms` therefore accepts. */
 const MACHINE_LIMIT =
   /\b(?:root|Linux|Node \d+|loopback address|namespaces?(?! need iproute2)|cannot (?:add|set|trace|be mounted))\b|\/proc/
