@@ -5,7 +5,6 @@ import { checkChaos, compareHistories } from './checker.js'
 import { type ChaosHistory, type ChaosRead, PREFIX } from './history.js'
 
 const NONE = new Map()
-const now = () => 0
 
 function request(
   op: RecordedRequest['op'],
@@ -40,7 +39,7 @@ const read = (name: string, holder: string | null, token: number | null, atMs: n
 /** Violations of the two models. These histories have no events, so other violations are filtered out. */
 function modelViolations(requests: readonly RecordedRequest[], reads: readonly ChaosRead[] = []): string[] {
   const history: ChaosHistory = { requests, reads }
-  return checkChaos(history, NONE, now).violations.filter((line) => /^(lease|register)/.test(line))
+  return checkChaos(history, NONE).violations.filter((line) => /^(lease|register)/.test(line))
 }
 
 const LEASE = 'chaos/lease/all/shared-0'
@@ -106,7 +105,7 @@ t.test('transfers of contended leases are checked against the lease model', asyn
     { ...request('transfer', name, 'a', 10, { kind: 'ended' }, 5), to: 'b' },
   ]
   const check = (more: readonly RecordedRequest[]) =>
-    checkChaos({ requests: [...transferred, ...more], reads: [] }, NONE, now).violations
+    checkChaos({ requests: [...transferred, ...more], reads: [] }, NONE).violations
   const staleRenewal = request('renew', name, 'a', 20, { kind: 'granted', token: 5, remainingMs: 1_500 }, 5)
   t.notMatch(check([]).join(), /not linearizable/)
   t.match(check([staleRenewal]).join(), /lease: not linearizable/)
@@ -119,7 +118,7 @@ t.test('shared leases are checked against their slots, by the model and by what 
     slots,
   })
   const check = (requests: readonly RecordedRequest[], reads: readonly ChaosRead[] = []) =>
-    checkChaos({ requests, reads }, NONE, now).violations.filter((line) => /^(lease|holders)|relies on/.test(line))
+    checkChaos({ requests, reads }, NONE).violations.filter((line) => /^(lease|holders)|relies on/.test(line))
   const two = [holds(1, 0, 2), holds(2, 1, 3)]
   t.same(check(two, [{ ...read(name, 'h1', 1, 50), others: [2] }]), [])
   t.match(check(two, [read(name, 'h1', 1, 50)]), [/while h2 relies on 2/, 'lease: not linearizable'])

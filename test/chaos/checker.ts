@@ -10,7 +10,6 @@ import { type ChaosHistory, formatHistory } from './history.js'
 import { ttlMsOf } from './load.js'
 
 const STEPS_MAX = 2_000_000
-const MS_MAX = 60_000
 
 export interface ChaosResult {
   readonly violations: readonly string[]
@@ -19,11 +18,10 @@ export interface ChaosResult {
   readonly operations: number
 }
 
-/** `histories` holds each member's complete event history. `now` is a monotonic clock for the search's time limit. */
+/** `histories` holds each member's complete event history. */
 export function checkChaos(
   history: ChaosHistory,
   histories: ReadonlyMap<string, readonly ChainedEvent[]>,
-  now: () => number,
 ): ChaosResult {
   const violations: string[] = [...compareHistories(histories)]
   const [events = []] = histories.values()
@@ -34,24 +32,19 @@ export function checkChaos(
   let operations = 0
   for (const model of ['lease', 'register'] as const) {
     lines[model] = formatHistory(model, history, ({ name }) => ttlMsOf(name))
-    const result = checkModel(model, lines[model], now)
+    const result = checkModel(model, lines[model])
     violations.push(...result.violations)
     operations += result.operations
   }
   return { violations, lines, operations }
 }
 
-export function checkModel(
-  model: 'lease' | 'register',
-  text: string,
-  now: () => number,
-): { violations: string[]; operations: number } {
+export function checkModel(model: 'lease' | 'register', text: string): { violations: string[]; operations: number } {
   const { lines, errors } = readLines(new TextEncoder().encode(text))
   const paired = pairOperations(lines, MODELS[model]!)
   const inputErrors = [...errors, ...paired.errors].map(({ line, message }) => `${model}: line ${line}: ${message}`)
   if (inputErrors.length > 0) return { violations: inputErrors, operations: 0 }
-  const endMs = now() + MS_MAX
-  const limits = { stepsMax: STEPS_MAX, timedOut: () => now() > endMs }
+  const limits = { stepsMax: STEPS_MAX, timedOut: () => false }
   const { verdict, reasons, unknown } = checkLinearizability(MODELS[model]!, paired.history, limits)
   const { operations } = paired.history
   if (verdict === 'linearizable') return { violations: [], operations }

@@ -95,7 +95,7 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
       engine === 'etcd'
         ? completeHistories(cluster.archive, held, cluster.lostEvents)
         : { histories: held, violations: [] }
-    const checked = checkChaos(history, archived.histories, () => performance.now())
+    const checked = checkChaos(history, archived.histories)
     const acknowledged = load.total
     if (acknowledged < WRITES_PER_FAULT_MIN * injections.length)
       violations.push(`load: only ${acknowledged} writes were acknowledged during ${injections.length} faults`)

@@ -1,10 +1,20 @@
 /** Attaches strace to a running process to make its syncs fail or stall. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { readdirSync, readFileSync } from 'node:fs'
+import { waitFor } from '../support/until.js'
 import { killAtExit } from './exit-hooks.js'
 
-const ATTACH_MS = 300
+function isTraced(pid: number): boolean {
+  try {
+    return readdirSync(`/proc/${pid}/task`).every((id) =>
+      /TracerPid:\s+[1-9]/.test(readFileSync(`/proc/${id}/status`, 'utf8')),
+    )
+  } catch {
+    // The process, or one of its threads, has just exited.
+    return false
+  }
+}
 
 /** Returns why strace cannot inject faults here, or null if it can. */
 export function straceMissing(): string | null {
@@ -27,7 +37,8 @@ export async function injectSyncFault(pid: number, fault: string): Promise<Injec
   const child = spawn('strace', args, { stdio: 'ignore' })
   killAtExit(child)
   const closed = once(child, 'close')
-  await sleep(ATTACH_MS)
+  // The fault may end the process, and with it strace, before the first poll.
+  await waitFor('strace has attached', () => child.exitCode !== null || isTraced(pid))
   return {
     async stop() {
       if (child.exitCode === null && child.signalCode === null) child.kill('SIGTERM')

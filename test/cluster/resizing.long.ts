@@ -77,7 +77,7 @@ t.test('a cluster grows from one member to five and shrinks back to one under lo
   const [last] = members as [string]
   const audits = await fetchHistories([{ name: last, url: cluster.url(last) }])
   const { requests } = load.recorder
-  const { violations, operations } = checkChaos({ requests, reads: load.reads }, audits, () => performance.now())
+  const { violations, operations } = checkChaos({ requests, reads: load.reads }, audits)
   t.same(violations, [])
   t.ok(operations > 300, `${operations} operations`)
 

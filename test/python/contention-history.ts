@@ -59,7 +59,7 @@ export function checkCalls(reports: readonly HolderReport[], events: readonly Ch
   const calls = reports.filter(({ f }) => f !== 'valid' && f !== 'suspend').map(operationOf)
   const unseen = unseenGrants(reports, events)
   // With a clock that stands still, only the number of steps limits the search.
-  return { ...checkModel('lease', writeLines([...calls, ...unseen]), () => 0), unseen: unseen.length }
+  return { ...checkModel('lease', writeLines([...calls, ...unseen])), unseen: unseen.length }
 }
 
 /** Describes each pair of grants of one slot that their holders believed valid at the same time. */

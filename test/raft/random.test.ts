@@ -4,6 +4,7 @@
  */
 import t from '#tap'
 import { scaled } from '../support/effort.js'
+import { SEED } from '../support/seed.js'
 import { type Member, Simulation } from './simulation.js'
 
 const STEPS = 2_000
@@ -130,7 +131,7 @@ function simulate(seed: number, voters: number, spares: number): void {
 }
 
 /** To run more seeds: `RAFT_SEEDS=5000 node test/dist/raft/random.test.js`. */
-const FROM = Number(process.env.RAFT_SEED ?? 1)
+const FROM = Number(process.env.RAFT_SEED ?? SEED)
 const COUNT = Number(process.env.RAFT_SEEDS ?? scaled(200))
 
 for (const [voters, spares] of [

@@ -1,6 +1,6 @@
 /**
  * fast-check with a fixed seed, so that runs are reproducible, and with run counts that follow the effort. `npm test`
- * uses seed 1, and `npm run test:long` derives the seed from the commit. TEST_SEED=N overrides both.
+ * uses seed 1, and `npm run soak` a fresh one. TEST_SEED=N overrides both.
  */
 import fc from 'fast-check'
 import { scaled } from './effort.js'

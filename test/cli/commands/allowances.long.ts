@@ -3,16 +3,14 @@ import { get } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { checkQuotaSpec } from '@leasehold/protocol'
 import t from '#tap'
+import { midMonthClock } from '../../support/real.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
 const SET = 'quota set api --per-key --rate 60/d'
 const LIMITS = '--allowance 1000/month --time-zone Europe/Berlin --plan pro=600/d --plan-allowance pro=100000/month'
 const warnings = (...lines: string[]) => lines.map((line) => `leasehold: warning: quota api: ${line}\n`).join('')
 
-// The date is fixed, so that no month ends during a test.
-Date.now = () => Date.UTC(2026, 5, 17, 12) + Math.floor(performance.now())
-
-const { run, ok, apply, writes, state, env } = await applyCluster(t)
+const { run, ok, apply, writes, state, env } = await applyCluster(t, { clock: midMonthClock })
 
 t.test('quota set replaces allowances, and warns about those that it removes', async (t) => {
   const shown = `rate       60/d

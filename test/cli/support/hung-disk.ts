@@ -1,15 +1,11 @@
 /** Hangs the disk of a real leader, and then of a follower. Each must respond meanwhile, and clients must fail over. */
-import { readdirSync, readFileSync } from 'node:fs'
 import { createClient } from '@leasehold/client'
 import type { Test } from 'tap'
 import { injectSyncFault } from '../../chaos/strace.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import { HANG_MS, waitFor } from '../../support/until.js'
+import { HANG_MS } from '../../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3']
-
-const isTraced = (pid: number): boolean =>
-  readdirSync(`/proc/${pid}/task`).every((id) => /TracerPid:\s+[1-9]/.test(readFileSync(`/proc/${id}/status`, 'utf8')))
 
 /** Returns the longest response time in milliseconds. */
 export async function hangDisks(t: Test): Promise<number> {
@@ -29,7 +25,6 @@ export async function hangDisks(t: Test): Promise<number> {
     await client.acquire(`${role}-before`, { ttl: '1h' })
     const { pid } = cluster.process(stuck)
     const injection = await injectSyncFault(pid, `delay_enter=${HANG_MS * 1_000}`)
-    await waitFor('strace has attached', () => isTraced(pid))
     const timedRequest = async (method: string, name: string) => {
       const startedMs = performance.now()
       const body = method === 'PUT' ? { body: '{"holder":"h","ttlMs":60000}' } : {}

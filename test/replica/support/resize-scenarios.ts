@@ -51,7 +51,7 @@ async function checkHistory(t: Test, cluster: Cluster, clients: ResizedClients):
   const events = await assertSameHistory(t, cluster)
   const { requests } = clients.recorder
   const audits = new Map([['all', events]])
-  const { violations, operations } = checkChaos({ requests, reads: clients.reads }, audits, () => 0)
+  const { violations, operations } = checkChaos({ requests, reads: clients.reads }, audits)
   t.same(violations, [])
   t.ok(operations > 500, `${operations} operations`)
 }
