@@ -58,7 +58,6 @@ function unseenGrants(reports: readonly HolderReport[], events: readonly Chained
 export function checkCalls(reports: readonly HolderReport[], events: readonly ChainedEvent[]) {
   const calls = reports.filter(({ f }) => f !== 'valid' && f !== 'suspend').map(operationOf)
   const unseen = unseenGrants(reports, events)
-  // With a clock that stands still, only the number of steps limits the search.
   return { ...checkModel('lease', writeLines([...calls, ...unseen])), unseen: unseen.length }
 }
 
