@@ -261,7 +261,7 @@ t.test('a non-WebSocket upgrade is ignored, and a bad WebSocket handshake is rej
   const { port } = await start(t)
   const offer = ['Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c', 'HTTP2-Settings: AAMAAABkAAQAAP__']
   const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer))
-  t.equal(answer.status, 200)
+  t.match(answer, { status: 200, head: /^connection: close/im })
   const webSocket = ['Connection: Upgrade', 'Upgrade: websocket', 'Sec-WebSocket-Version: 13']
   const key = 'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=='
   for (const [path, headers, status, code, pattern] of [

@@ -33,7 +33,8 @@ export function interceptUpgrades(server: Server, queue: UpgradeQueue): void {
   })
 }
 
-const UPGRADE_HEADERS = new Set(['upgrade', 'connection', 'http2-settings'])
+/** `Connection` stays, because it may also ask to close. Without `Upgrade`, it offers nothing. */
+const UPGRADE_HEADERS = new Set(['upgrade', 'http2-settings'])
 
 function reinjectAsPlainRequest(server: Server, request: IncomingMessage, socket: Socket, head: Buffer): void {
   const lines = [`${request.method} ${request.url} HTTP/1.1`]
