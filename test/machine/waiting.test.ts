@@ -126,6 +126,15 @@ t.test('a wait that times out gets LEASE_HELD with the current holder', async (t
   )
 })
 
+t.test('a waiter has a member only while it is queued and connected', async (t) => {
+  const d = held()
+  t.equal(d.machine.memberOfWaiter(1), null)
+  d.at(10_001, wait('h2', 1))
+  t.equal(d.machine.memberOfWaiter(1), 'n1')
+  d.at(10_002, waiterLost(1))
+  t.equal(d.machine.memberOfWaiter(1), null)
+})
+
 t.test('a timed-out waiter never gets an offer, even before it is swept', async (t) => {
   const d = held({ sweepPerEntryMax: 1 })
   d.at(10_001, acquire('b', 'h1', { ttlMs: 100 }), wait('h2', 1, { waitMs: 100 }), wait('h3', 2), wait('h4', 3))

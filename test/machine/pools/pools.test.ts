@@ -19,6 +19,8 @@ t.test('a pool is created, read, changed conditionally on its version, and delet
   f.join('w1')
   t.equal(f.do({ op: OP.poolDelete, principal: 'p', name: POOL, request: null }).code, OK)
   t.equal(f.machine.pool(POOL), null)
+  t.same(f.machine.poolWorkers(POOL), [])
+  t.same(f.machine.listShards(POOL, { after: null, limit: 10 }), { shards: [], next: null })
   t.equal(f.do(join('w1')).code, codeOf('POOL_NOT_FOUND'))
   const token = f.alive.get('w1')!
   t.same(f.do(checkIn('w1', token)).fields, [token, 'deleted'])
