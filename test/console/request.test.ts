@@ -3,6 +3,8 @@ import { type ApiError, get } from '@leasehold/console/api/request.js'
 import t from '#tap'
 
 t.test('a rejection by an older member is temporary, so a poll keeps its data', async (t) => {
+  const { fetch } = globalThis
+  t.teardown(() => void Object.assign(globalThis, { fetch }))
   const isTemporary = (detail: string) => {
     globalThis.fetch = async () => Response.json({ code: 'INVALID_ARGUMENT', detail }, { status: 400 })
     return get('leases?waiting=true').catch((error: ApiError) => error.isTemporary)
