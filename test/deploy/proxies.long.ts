@@ -1,169 +1,17 @@
-/** Uses a secure cluster through the shipped nginx and HAProxy configurations, while its members fail and restart. */
+/** The shipped nginx and HAProxy configurations, in front of a real cluster and of stand-ins for members. */
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { createClient } from '@leasehold/client'
 import { LIMITS, LINE_HEADER } from '@leasehold/protocol'
-import { freePorts } from '#bench/system/ports.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
-import { CertificateFiles } from '../support/certificate-files.js'
-import { inProcess, type Started, scratch, startLeasehold } from '../support/process.js'
-import { STABLE_LEADER } from '../support/process-cluster.js'
-import { HANG_MS, until, waitFor } from '../support/until.js'
-import { programsMissing } from './programs.js'
-import { type ProxyName, type RunningProxy, SHARED_NAME, startProxy } from './proxy.js'
+import { AUTH, ca, NAMES, options, statusOf, useThroughProxies } from './proxied-cluster.js'
+import { SHARED_NAME, startProxy } from './proxy.js'
 import { eventually, shippedFile } from './shipped-file.js'
 
-const NAMES = ['nginx', 'haproxy'] as const
-const KEY = 'a'.repeat(64)
-const AUTH = { authorization: `Bearer ${KEY}` }
-const ca = new CertificateAuthority('ca')
-const files = new CertificateFiles(t)
-const certificate = files.write('search', ca.issue('search'), [ca])
-const options = (...names: ProxyName[]) => {
-  const skip = programsMissing(...names)
-  return { skip }
-}
-const statusOf = async (response: Promise<IncomingMessage>) => (await response).resume().statusCode
-const cli = (url: string, ...args: string[]) =>
-  inProcess([...args, '--timeout', '1m'], {
-    LEASEHOLD_URL: url,
-    LEASEHOLD_CA: certificate.ca,
-    LEASEHOLD_CREDENTIAL: KEY,
-  })
-
-async function secureCluster(t: Test) {
-  const folder = scratch(t)
-  const ports = await freePorts(6)
-  writeFileSync(join(folder, 'admin.key'), KEY)
-  const members: Started[] = []
-  const start = (at: number) => {
-    const name = `n${at + 1}`
-    const own = files.write(name, ca.issue(name, { names: [name, SHARED_NAME] }), [ca])
-    const tls = Object.entries(own).flatMap(([kind, path]) => [`--tls-${kind}`, path, `--peer-tls-${kind}`, path])
-    members[at] = startLeasehold(['serve', '--name', name, '--data', join(folder, name), ...tls], {
-      ...STABLE_LEADER,
-      LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
-      LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
-      LEASEHOLD_ACCESS_INIT_FILE: join(folder, 'admin.key'),
-    })
-  }
-  const stop = (at: number, signal: NodeJS.Signals) => {
-    members[at]!.child.kill(signal)
-    return members[at]!.done
-  }
-  const ready = (at: number) =>
-    eventually(async () => (await cli(`https://127.0.0.1:${ports[at]}`, 'lease', 'list')).code === 0)
-  t.teardown(() => Promise.all([0, 1, 2].map((at) => stop(at, 'SIGKILL'))))
-  for (const at of [0, 1, 2]) start(at)
-  for (const at of [0, 1, 2]) await ready(at)
-  return { ports: ports.slice(0, 3), start, stop, ready }
-}
-
-async function checkHttp(t: Test, name: ProxyName, { url, send }: RunningProxy): Promise<void> {
-  const watch = await send('GET', '/v1/watch?prefix=a/', AUTH)
-  let events = ''
-  watch.on('data', (data) => {
-    events += data
-  })
-  const path = `/v1/leases/a%2F${name}`
-  const { token } = (await json(await send('PUT', path, AUTH, { holder: 'first', ttlMs: 600_000 }))) as {
-    token: number
-  }
-  await until(() => events.includes(`"a/${name}"`))
-  t.pass('a watch delivers one small event at once')
-  watch.destroy()
-  const waiting = statusOf(send('PUT', path, AUTH, { holder: 'second', waitMs: LIMITS.waitMsMax }))
-  await eventually(async () => ((await json(await send('GET', path, AUTH))) as { waiters: number }).waiters === 1)
-  await sleep(1_500)
-  await statusOf(send('POST', `${path}/release`, AUTH, { token }))
-  t.equal(await waiting, 202, 'a silent wait ends with its offer')
-  t.equal(await statusOf(send('GET', path)), 401, 'the proxy lends no identity to an anonymous caller')
-  t.equal(await statusOf(send('GET', '/v1/leases', { ...AUTH, origin: url })), 200, 'its own origin is accepted')
-  t.equal(await statusOf(send('GET', '/v1/leases', { ...AUTH, origin: 'https://other.test' })), 403, 'no other')
-  const longest = await send('GET', path, { authorization: `Bearer ${'x'.repeat(LIMITS.credentialBytesMax)}` })
-  t.match(await json(longest), { code: 'UNAUTHENTICATED' }, 'the longest credential reaches a member')
-}
-
-async function checkCommands(t: Test, name: ProxyName, { url }: RunningProxy): Promise<void> {
-  t.match(await cli(url, 'backup', join(scratch(t), 'backup')), { code: 0 }, 'backup')
-  for (const member of ['n2', 'n1']) t.match(await cli(url, 'cluster', 'transfer', member), { code: 0 }, 'transfer')
-  const env = { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca }
-  const whoami = await inProcess(['access', 'whoami', '--cert', certificate.cert, '--cert-key', certificate.key], env)
-  if (name === 'haproxy') t.match(whoami.out, /cert:search/, 'a client certificate reaches the member')
-  else t.match(whoami, { code: 1 }, 'a client certificate ends at the proxy')
-}
-
-/** Keeps renewing a lease through the proxy. The returned function stops, and checks that it is still held. */
-async function holdLease(t: Test, name: ProxyName, { url }: RunningProxy): Promise<() => Promise<void>> {
-  const client = createClient({ endpoints: [url], credential: KEY, tls: { ca: certificate.ca }, timeout: HANG_MS })
-  t.teardown(() => client.close())
-  const lease = await client.acquire(name, { ttl: '10m' })
-  let isHolding = true
-  const failure = (async () => {
-    for (; isHolding; await sleep(100)) await lease.renew()
-  })().catch((error: unknown) => error)
-  return async () => {
-    isHolding = false
-    t.equal(await failure, undefined, `no renewal through ${name} failed`)
-    t.equal((await client.get(name))?.token, lease.token, 'its lease outlived a kill and a rolling restart')
-    await client.close()
-  }
-}
-
-/** Waits for a token through the proxy. The returned function provides it, and checks that the take still waited. */
-async function waitForToken(t: Test, name: ProxyName, { url, send }: RunningProxy): Promise<() => Promise<void>> {
-  const setRate = (perMs: number) =>
-    statusOf(send('PUT', `/v1/quotas/${name}`, AUTH, { bandwidths: [{ tokens: 1, perMs }], initial: 0 }))
-  await setRate(1_800_000)
-  const take = cli(url, 'quota', 'take', name, '--wait', '1h')
-  return async () => {
-    t.equal(await Promise.race([take, 'waiting']), 'waiting', `a take waits through ${name} across the restarts`)
-    await eventually(async () => (await setRate(100)) === 200)
-    t.match(await take, { code: 0, out: /^took 1;/ })
-  }
-}
-
-t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
-  const cluster = await secureCluster(t)
-  const proxies = new Map<ProxyName, RunningProxy>()
-  for (const name of NAMES) {
-    const proxy = await startProxy(t, name, ca, cluster.ports)
-    proxies.set(name, proxy)
-    await t.test(name, async (t) => {
-      await checkHttp(t, name, proxy)
-      await checkCommands(t, name, proxy)
-    })
-  }
-
-  const checks = await Promise.all([...proxies].flatMap((one) => [holdLease(t, ...one), waitForToken(t, ...one)]))
-  // The leader, after `checkCommands`.
-  await cluster.stop(0, 'SIGKILL')
-  for (const at of [1, 2]) await cluster.ready(at)
-  for (const [name, { url }] of proxies)
-    t.match(await cli(url, 'lease', 'acquire', `after-${name}`), { code: 0 }, `${name} avoids a dead member`)
-  for (const at of [0, 1, 2]) {
-    await cluster.stop(at, 'SIGTERM')
-    cluster.start(at)
-    await cluster.ready(at)
-  }
-  for (const check of checks) await check()
-
-  const { output } = proxies.get('haproxy')!
-  const logged = output().length
-  await Promise.all([1, 2].map((at) => cluster.stop(at, 'SIGKILL')))
-  await waitFor('HAProxy finds no member ready', () => output().includes('has no server available', logged))
-  for (const [name, { send }] of proxies) {
-    await eventually(async () => (await statusOf(send('GET', '/v1/cluster', AUTH))) === 200)
-    t.pass(`${name} serves the status without a quorum`)
-  }
-})
+t.test('a secure cluster behind both proxies', options(...NAMES), (t) => useThroughProxies(t, { timed: false }))
 
 /** Three stand-ins for members. They record each request under /v1, and drop the connection for /v1/drop. */
 async function standIns(t: Test, issuer = ca) {

@@ -30,6 +30,7 @@ export async function startProxy(
   name: ProxyName,
   ca: CertificateAuthority,
   memberPorts: readonly number[],
+  { shippedTimeouts = false } = {},
 ): Promise<RunningProxy> {
   const folder = scratch(t)
   const [port] = await freePorts(1)
@@ -41,8 +42,10 @@ export async function startProxy(
     '/etc/leasehold': folder,
     '/var/log/nginx': folder,
     '/run/': `${folder}/`,
-    'proxy_connect_timeout 1s': 'proxy_connect_timeout 60s',
-    'timeout connect 1s': 'timeout connect 60s\n  timeout check 60s',
+    ...(!shippedTimeouts && {
+      'proxy_connect_timeout 1s': 'proxy_connect_timeout 60s',
+      'timeout connect 1s': 'timeout connect 60s\n  timeout check 60s',
+    }),
     'http {': `http { ${nginxTempPaths(folder)}`,
   })
   const files = { config, 'ca.crt': ca.cert, 'proxy.crt': cert, 'proxy.key': key }

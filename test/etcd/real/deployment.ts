@@ -5,6 +5,7 @@ import { promisify } from 'node:util'
 import type { Test } from 'tap'
 import { EtcdCluster, type EtcdClusterOptions, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { GrpcEtcd, type GrpcEtcdOptions } from '#server/etcd-client/index.js'
+import { ELECTION_TIMEOUT_MS } from '#server/log/election-timeout.js'
 import type { TransactionResult } from '#server/ports/index.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { HANG_MS } from '../../support/until.js'
@@ -15,6 +16,8 @@ const REQUEST_MS_MAX = 60_000
 /** etcd's defaults would add a second or two to each start and election. */
 const FAST_ELECTIONS = ['--heartbeat-interval', '30', '--election-timeout', '300']
 
+/** The flags that restore the product's election timeout, for the soak. */
+export const DEFAULT_TIMEOUT = ['--election-timeout', `${ELECTION_TIMEOUT_MS.default}ms`]
 export const MIB = 1_048_576
 export const USER = 'leasehold'
 export const PASSWORD = 'correct horse'

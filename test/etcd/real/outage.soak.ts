@@ -1,10 +1,10 @@
 /** Members on a real etcd of three nodes, which freeze, die and lose their quorum. */
 import t from '#tap'
-import { Deployment, eventually, startEtcd, WITH_ETCD } from './deployment.js'
+import { DEFAULT_TIMEOUT, Deployment, eventually, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.test('members work around one etcd node, and wait for a quorum', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { nodes: 3 })
-  const deployment = new Deployment(t, etcd)
+  const deployment = new Deployment(t, etcd, ...DEFAULT_TIMEOUT)
   await deployment.serve('n1', 'n2')
   const first = await deployment.grant('n1', 'at first')
   // Members start on the first endpoint and move on in order, so each fault hits the one in use.

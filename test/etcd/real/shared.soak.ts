@@ -2,7 +2,7 @@
 
 import { Keys } from '#server/etcd/keys.js'
 import t from '#tap'
-import { connect, Deployment, etcdctl, put, startEtcd, WITH_ETCD } from './deployment.js'
+import { connect, DEFAULT_TIMEOUT, Deployment, etcdctl, put, startEtcd, WITH_ETCD } from './deployment.js'
 
 /** Next to the prefix, under it, and inside the range that followers watch. */
 const FOREIGN_KEYS = ['/leasehold', '/leasehold0', '/leasehold/a', '/leasehold/lock', '/leasehold/z']
@@ -14,8 +14,8 @@ t.test(
     const etcd = await startEtcd(t)
     const other = connect(t, { endpoints: etcd.endpoints })
     for (const key of FOREIGN_KEYS) await put(other, key)
-    const ours = new Deployment(t, etcd)
-    const neighbor = new Deployment(t, etcd, '--etcd-prefix', '/leasehold-2')
+    const ours = new Deployment(t, etcd, ...DEFAULT_TIMEOUT)
+    const neighbor = new Deployment(t, etcd, ...DEFAULT_TIMEOUT, '--etcd-prefix', '/leasehold-2')
     const [leader] = await Promise.all([ours.serve('n1', 'n2'), neighbor.serve('n1')])
     const follower = leader === 'n1' ? 'n2' : 'n1'
     const [first, neighbors] = [

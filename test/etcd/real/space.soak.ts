@@ -4,6 +4,7 @@ import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import {
   connect,
+  DEFAULT_TIMEOUT,
   Deployment,
   etcdctl,
   eventually,
@@ -37,7 +38,7 @@ async function fill(t: Test, etcd: EtcdCluster, share: number): Promise<number> 
 
 t.test('members stop writing before the quota is reached, and resume after a compaction', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t)
-  const deployment = new Deployment(t, etcd, '--etcd-quota-bytes', String(QUOTA_BYTES))
+  const deployment = new Deployment(t, etcd, ...DEFAULT_TIMEOUT, '--etcd-quota-bytes', String(QUOTA_BYTES))
   await deployment.serve('n1')
   const { lease, token } = await deployment.grant('n1', 'at first')
 
@@ -64,7 +65,7 @@ t.test('members stop writing before the quota is reached, and resume after a com
 
 t.test("members report etcd's space alarm, and resume when it is disarmed", WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { flags: ['--quota-backend-bytes', String(8 * MIB)] })
-  const deployment = new Deployment(t, etcd)
+  const deployment = new Deployment(t, etcd, ...DEFAULT_TIMEOUT)
   await deployment.serve('n1')
   const first = await deployment.grant('n1', 'at first')
   t.match(await failureOf(fill(t, etcd, 2)), { kind: 'full' })
@@ -90,7 +91,7 @@ t.test(
   WITH_ETCD,
   async (t) => {
     const etcd = await startEtcd(t, { flags: ['--max-request-bytes', '1024'] })
-    const deployment = new Deployment(t, etcd)
+    const deployment = new Deployment(t, etcd, ...DEFAULT_TIMEOUT)
     await deployment.serve('n1')
     await deployment.grant('n1', 'at first')
     const large = (): Promise<Reply> => deployment.acquire('n1', 'large', { meta: 'x'.repeat(1_000) })

@@ -9,6 +9,7 @@ import t, { type Test } from '#tap'
 import { inProcess } from '../../support/process.js'
 import {
   connect,
+  DEFAULT_TIMEOUT,
   Deployment,
   enableAuth,
   etcdctl,
@@ -126,7 +127,7 @@ t.test('a wrong password is rarely sent, and does not keep a client from other e
 
 t.test('after a lossless move of etcd, one command resumes the cluster with its leases', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t)
-  const deployment = new Deployment(t, etcd)
+  const deployment = new Deployment(t, etcd, ...DEFAULT_TIMEOUT)
   await deployment.serve('n1', 'n2')
   const { lease, token } = await deployment.grant('n1', 'before the move')
   for (const name of ['n1', 'n2']) {

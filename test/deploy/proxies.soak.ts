@@ -1,0 +1,6 @@
+import t from '#tap'
+import { NAMES, options, useThroughProxies } from './proxied-cluster.js'
+
+t.test('a short lease survives failovers behind both proxies', options(...NAMES), (t) =>
+  useThroughProxies(t, { timed: true }),
+)
