@@ -2,6 +2,7 @@
  * The HTTP workload that a release ran before its data was archived, and the code that reads the state back for
  * comparison: every lease, quota and event, without the fields that change over time.
  */
+import { waitFor } from '../support/until.js'
 
 /** A TTL that never runs out in these tests, because cluster time stops while no server runs. */
 export const DAY_MS = 86_400_000
@@ -33,13 +34,14 @@ export async function request(
   }
   if (body !== undefined) headers['content-type'] = 'application/json'
   if (key !== undefined) headers['idempotency-key'] = key
-  const response = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })
-  const json = (await response.json()) as Body
-  // A busy machine can cause both, and neither is executed.
-  if (json.code === 'OVERLOADED' || json.code === 'NO_QUORUM')
-    return pause(100).then(() => request(url, method, path, body, key, more))
-  if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(json)}`)
-  return json
+  return waitFor(`${method} ${path} is executed`, async () => {
+    const response = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })
+    const json = (await response.json()) as Body
+    // A busy machine can cause both, and neither is executed.
+    if (json.code === 'OVERLOADED' || json.code === 'NO_QUORUM') return null
+    if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(json)}`)
+    return json
+  })
 }
 
 const lease = (name: string) => `/v1/leases/${encodeURIComponent(name)}`

@@ -68,7 +68,8 @@ t.test('status, metrics and errors show the engine and its failures', { skip }, 
   await etcd.nodes[0]!.kill()
   const unready = /etcd is unavailable, full or denying access: etcd at http/
   t.match(await eventually(() => textAt(`${url}/readyz`), unready), /NO_QUORUM/)
-  const acquire = async () => JSON.stringify(await request(url, 'PUT', '/v1/leases/a', { holder: 'h' }).catch(String))
+  const put = { method: 'PUT', headers: { 'content-type': 'application/json' }, body: '{"holder":"h"}' }
+  const acquire = async () => (await fetch(`${url}/v1/leases/a`, put)).text()
   t.match(await eventually(acquire, /NO_QUORUM/), /etcd is unavailable, full or denying access; nothing was executed/)
   t.match(await textAt(`${url}/metrics`), /^leasehold_etcd_up 0$/m)
   t.match(await inProcess(['status', '--url', url]), { code: 3, out: /etcd problem +etcd at http/ })
