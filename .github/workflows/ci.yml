@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20.20.2, 22.23.3, 24.21.0]
+        node: [20.20.2, 22.24.0, 24.24.0]
     container:
       image: node:${{ matrix.node }}-bookworm
       # The tests create network namespaces and mounts, and need an init process to reap the servers that they kill.
@@ -53,7 +53,7 @@ jobs:
           - mutants --minutes 120
           - etcd pods kubernetes install bench timing
     container:
-      image: node:24.21.0-bookworm
+      image: node:24.24.0-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

@@ -1,5 +1,5 @@
 /** The rate-limit adapter for handlers that take a `Request` and return a `Response`, as in Next.js and Hono. */
-import { types } from 'node:util'
+import { isNativeError } from 'node:util/types'
 import {
   checkOptions,
   decide,
@@ -125,7 +125,7 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
  */
 const isUnexpected = (error: unknown): boolean =>
   // `instanceof` misses errors from another VM context.
-  (error instanceof Error || types.isNativeError(error)) &&
+  (error instanceof Error || isNativeError(error)) &&
   !['status', 'statusCode', 'digest'].some((property) => property in error)
 
 /** Adapts the callbacks to the shared decision code, which passes one request value as their last argument. */

@@ -9,6 +9,7 @@ import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../support/listen.js'
 import { realClock } from '../support/real.js'
 import { HANG_MS, until, waitFor } from '../support/until.js'
+import { clientChainsMissing } from './support/client-chains.js'
 import { TlsFixture } from './support/tls-fixture.js'
 
 function connectClient(t: Test, fixture: TlsFixture, tls: TlsOptions = {}, url = fixture.url) {
@@ -243,7 +244,8 @@ t.test('removing a CA is decided by signatures, regardless of extra certificates
   await fixture.credentials.reload()
   await until(() => leaves.destroyed)
   await fixture.get('/healthz')
-  t.notOk(stays.destroyed)
+  const skip = await clientChainsMissing()
+  await t.test('a valid chain stays connected', { skip }, async (t) => t.notOk(stays.destroyed))
   stays.destroy()
 })
 
