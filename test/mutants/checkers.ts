@@ -78,6 +78,7 @@ export const checkerMutants: readonly Mutant[] = [
     find: 'this.#tracker.quorumValue(roundOf) < this.#round) return',
     replace: 'this.#tracker.quorumValue(roundOf) < 0) return',
     ...RAFT_SIMULATION,
+    tests: ['test/raft/scenarios.test.ts', 'test/simulation/raft.soak.ts'],
   },
   {
     name: 'simulation: a checkpoint is ahead of its rows',
