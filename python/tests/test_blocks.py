@@ -68,7 +68,7 @@ class RenewForTest(BlockCase):
         for limit in (0, -1, math.inf, math.nan, True, "20m", timedelta.max):
             self.fails("INVALID_ARGUMENT", self.client.lease(self.name, renew_for=limit).__enter__)
         self.fails("INVALID_ARGUMENT", self.client.acquire, self.name, renew_for=60)
-        self.fails("INVALID_ARGUMENT", self.client.lead, self.name, lambda _: "stop", renew_for=60)
+        self.fails("INVALID_ARGUMENT", self.client.lead, self.name, lambda _: "stop", renew_for=math.inf)
         self.assertEqual(self.proxy.requests, [])
 
     def test_a_held_lease_is_renewed_for_each_block_and_not_between_them(self):
@@ -90,6 +90,23 @@ class RenewForTest(BlockCase):
             lease.wait_lost(60)
         self.fails("LEASE_LOST", lease.renew_for(9000).__enter__)
         self.fails("INVALID_ARGUMENT", lease.renew_for, math.inf)
+
+    def test_lead_renews_each_round_up_to_the_limit(self):
+        tokens = []
+
+        def work(lease):
+            tokens.append(lease.token)
+            for _ in range(3):
+                self.advance(500)
+                until(lambda: lease.remaining > 700)
+            if len(tokens) < 3:
+                return "again"
+            self.advance(500)
+            self.assertRegex(str(lease.wait_lost(60)), r"no longer renewed.*renew_for \(1900 s\)")
+            return "stop"
+
+        self.client.lead(self.name, work, ttl=1000, renew_for=1900)
+        self.assertEqual((tokens, self.held()), (tokens[:1] * 3, False))
 
     def test_an_expiry_is_logged_even_if_the_timer_never_ran_and_the_work_raises(self):
         with (
@@ -272,6 +289,14 @@ class AsyncBlockTest(BlockCase, unittest.IsolatedAsyncioTestCase):
             return "stop"
 
         await self.client.lead(self.name, work, ttl=1000)
+
+    async def test_lead_renews_during_a_round(self):
+        async def work(lease):
+            self.advance(500)
+            until(lambda: lease.remaining > 700)
+            return "stop"
+
+        await self.client.lead(self.name, work, ttl=1000, renew_for=9000)
 
     async def test_a_coroutine_can_be_called_again_and_concurrently(self):
         @self.client.lease(self.name, ttl=600, wait=120, renew_for=600)

@@ -107,19 +107,19 @@ class Client(_ClientBase):
         work: Callable[[Lease], Decision],
         *,
         ensure: Duration | None = None,
-        **options: Unpack[LeaseOptions],
+        **options: Unpack[BlockOptions],
     ) -> None:
         """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or raises.
 
-        Each call starts with `ensure` seconds of validity, by default a quarter of the TTL. If the lease is lost, it
-        campaigns again.
+        Each call starts with `ensure` seconds of validity, by default a quarter of the TTL. With `renew_for`, the lease
+        is renewed in the background for up to that long in each call. If the lease is lost, it campaigns again.
         """
 
         async def call(grant: Grant) -> Decision:
             return work(Lease(grant))
 
         options.setdefault("wait", math.inf)
-        run(lead(Acquisition(self._transport, name, options), ensure, call))
+        run(lead(Acquisition(self._transport, name, options, block=True), ensure, call))
 
     def quota(self, name: str) -> Quota:
         """Returns a handle to an existing quota, without a request."""
@@ -176,7 +176,7 @@ class AsyncClient(_ClientBase):
         work: Callable[[AsyncLease], Awaitable[Decision]],
         *,
         ensure: Duration | None = None,
-        **options: Unpack[LeaseOptions],
+        **options: Unpack[BlockOptions],
     ) -> None:
         """See `Client.lead`."""
 
@@ -186,7 +186,7 @@ class AsyncClient(_ClientBase):
             return result
 
         options.setdefault("wait", math.inf)
-        await lead(Acquisition(self._transport, name, options), ensure, call)
+        await lead(Acquisition(self._transport, name, options, block=True), ensure, call)
 
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""

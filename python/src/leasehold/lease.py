@@ -32,7 +32,7 @@ _GRANT = ("token", "ttlMs", "remainingMs")
 
 
 class LeaseOptions(TypedDict, total=False):
-    """The keyword arguments of `acquire`, `lease` and `lead`."""
+    """The keyword arguments of `acquire`."""
 
     ttl: Duration
     wait: Duration
@@ -44,7 +44,7 @@ class LeaseOptions(TypedDict, total=False):
 
 
 class BlockOptions(LeaseOptions, total=False):
-    """The keyword arguments of `lease`."""
+    """The keyword arguments of `lease` and `lead`."""
 
     renew_for: Duration | None
 
@@ -224,7 +224,7 @@ class Acquisition:
         self.renew_for: float | None = None
         if self.request.renew_for is not None:
             if not block:
-                raise InvalidArgumentError("renew_for needs a block: pass it to lease(), or use lease.renew_for()")
+                raise InvalidArgumentError("renew_for needs a block: pass it to lease() or lead(), or use lease.renew_for()")
             self.renew_for = check_renew_for(self.request.renew_for)
 
     async def acquire(self) -> Grant:
@@ -314,7 +314,7 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
                     log.warning("campaigning for %s: %s", acquisition.request.name, error)
             else:
                 grant.watch.start_work(Work())
-                stopped = await _work_while_leader(grant, needed, work)
+                stopped = await _work_while_leader(grant, needed, acquisition.renew_for, work)
                 await grant.finish(report_loss=stopped)
                 if stopped:
                     return
@@ -324,12 +324,18 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
         raise
 
 
-async def _work_while_leader(grant: Grant, needed: float, work: Callable[[Grant], Awaitable[Decision]]) -> bool:
+async def _work_while_leader(
+    grant: Grant, needed: float, renew_for: float | None, work: Callable[[Grant], Awaitable[Decision]]
+) -> bool:
     """Returns True if the work stopped, and False if the lease was lost or could not be renewed."""
     while True:
         try:
             await grant.ensure(needed)
-            decision = await work(grant)
+            grant.watch.start_work(this_round := Work(renew_for))
+            try:
+                decision = await work(grant)
+            finally:
+                grant.watch.end_work(this_round)
         except LeaseholdError as error:
             lost = isinstance(error, LeaseLostError) and error.token == grant.token and error.reason != "forked"
             if not lost and not (error is grant.renewal_error and error.retryable):
