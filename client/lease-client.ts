@@ -184,6 +184,7 @@ export class LeaseClient implements AsyncDisposable {
   /**
    * Leader election. Waits for the lease, by default indefinitely, then calls `work` repeatedly and renews between the
    * calls. When `work` returns `'stop'`, releases the lease and resolves. If the lease is lost, waits for it again.
+   * If a call can take longer than `min`, set `renewFor`, or call {@link Lease.ensure} between its steps.
    *
    * If `work` throws, the error goes to `onError` and the lease is released. The next campaign follows a backoff with
    * full jitter that doubles from 500 ms to 30 s, so that another candidate goes first.
@@ -200,7 +201,7 @@ export class LeaseClient implements AsyncDisposable {
    */
   async lead(name: string, options: LeadOptions, work: Work): Promise<void> {
     checkWork(work)
-    const { min: _min, onError: _onError, ...acquireOptions } = options
+    const { min: _min, onError: _onError, renewFor: _renewFor, ...acquireOptions } = options
     checkAcquire(this.#core, name, acquireOptions)
     const campaign = (options: AcquireOptions) => acquireOnce(this.#core, checkAcquire(this.#core, name, options))
     await new LeaderLoop(this.#core, name, campaign, options, work).run()

@@ -1,8 +1,7 @@
 /**
  * The leader election loop behind `lead()`: wait for the lease, run the work while it is held, step down when the work
- * stops or throws, and campaign again when the lease is lost. The lease is renewed between calls of the work or by the
- * work itself, never on a timer of its own. Every failure is reported, and only work that returns 'again' repeats
- * without a delay.
+ * stops or throws, and campaign again when the lease is lost. The lease is renewed between calls of the work, by the
+ * work itself, or for `renewFor`. Every failure is reported, and only work that returns 'again' repeats without a delay.
  */
 
 import { type Duration, durationMs } from '@leasehold/protocol/core'
@@ -10,12 +9,13 @@ import { abortedError, checked, LeaseholdError, LeaseLostError } from '../errors
 import { type SleepDeps, sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
+import { parseRenewFor } from './bounded-renewal.js'
 import { DISPOSE_MS, Lease } from './lease.js'
 import { runWork, type WorkDeps } from './with-lease.js'
 
 /**
- * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost or
- * the signal passed to `lead()` aborts. Long rounds should stop on it.
+ * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost,
+ * `renewFor` has passed, or the signal passed to `lead()` aborts. Long rounds should stop on it.
  */
 export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadDecision>
 
@@ -31,6 +31,12 @@ export interface LeadOptions extends AcquireOptions {
    * @defaultValue a quarter of `ttl`
    */
   readonly min?: Duration | undefined
+  /**
+   * The longest that each call of the work may take: 1 ms to 365 days. Until it ends or this time has passed, the client
+   * renews the lease on a timer. Then it aborts that call's signal.
+   * @defaultValue no renewal during a call, except by `ensure()` and `renew()`
+   */
+  readonly renewFor?: Duration | undefined
   /**
    * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. If it throws,
    * `lead()` rejects with that error.
@@ -58,6 +64,7 @@ export class LeaderLoop {
   readonly #acquire: () => Promise<Lease>
   readonly #signal: AbortSignal | undefined
   readonly #minMs: number | null
+  readonly #renewForMs: number | null
   readonly #onError: (error: unknown) => void
   readonly #work: Work
   /** Failed campaigns since the work last returned normally. */
@@ -68,7 +75,7 @@ export class LeaderLoop {
     deps: LeadDeps,
     name: string,
     acquire: (options: AcquireOptions) => Promise<Lease>,
-    { min, onError, ...options }: LeadOptions,
+    { min, onError, renewFor, ...options }: LeadOptions,
     work: Work,
   ) {
     this.#deps = deps
@@ -76,6 +83,7 @@ export class LeaderLoop {
     this.#acquire = () => acquire({ ...options, wait: options.wait ?? Number.POSITIVE_INFINITY })
     this.#signal = options.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
+    this.#renewForMs = parseRenewFor(renewFor)
     this.#onError = onError ?? ((error) => deps.warn(`leading ${name}: ${formatError(error)}`))
     this.#work = work
   }
@@ -127,7 +135,7 @@ export class LeaderLoop {
       }
       let decision: unknown
       try {
-        const options = { signal: this.#signal, renewForMs: null }
+        const options = { signal: this.#signal, renewForMs: this.#renewForMs }
         decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#work(lease, signal))
       } catch (error) {
         return this.#workFailed(lease, error)

@@ -121,6 +121,21 @@ t.test('nested and concurrent runs share renewals, and each has its own limit', 
   t.same([renewalTimes().length, lease.lost, world.warnings], [9, 'expired', []], 'renewals end with the work')
 })
 
+t.test('each round of lead() has its own renewFor, and one that overruns it ends the leadership', async (t) => {
+  const { time, client } = scripted()
+  const errors: unknown[] = []
+  const tokens: number[] = []
+  const options = { ttl: 1_000, renewFor: 3_000, onError: (one: unknown) => errors.push(one) }
+  const leading = client.lead('n', options, async (lease, signal) => {
+    const round = tokens.push(lease.token)
+    await (round === 4 ? untilAborted(signal) : sleep(time, 2_900))
+    return round === 5 ? 'stop' : 'again'
+  })
+  await time.until(leading)
+  t.same(tokens, [1, 1, 1, 1, 2])
+  t.match(errors, [{ code: 'LEASE_LOST', message: OVERRAN }])
+})
+
 t.test('no renewal is retried after renewFor', async (t) => {
   const { world, time, client, renewalTimes } = scripted()
   const answers = { [OP.renew]: error('OUTCOME_UNKNOWN'), [OP.release]: error('LEASE_LOST', 1, 'expired') }
@@ -218,10 +233,11 @@ t.test('invalid arguments are rejected before anything is sent', async (t) => {
   for (const renewFor of [0, -1, Number.NaN, Number.POSITIVE_INFINITY, '366d', 'long', true, null]) {
     await rejects(client.withLease('n', { renewFor } as WithLeaseOptions, hang), /^renewFor must be/)
     await rejects(client.withLeases(['n'], { renewFor } as WithLeaseOptions, hang), /^renewFor must be/)
+    await rejects(client.lead('n', { renewFor } as WithLeaseOptions, hang), /^renewFor must be/)
   }
   await rejects(client.withLease('n', { renewForMs: 1 } as object, hang), /did you mean renewFor/)
   const options: WithLeaseOptions = { renewFor: '1m' }
-  for (const call of [client.acquire('n', options), client.acquireAll(['n'], options), client.lead('n', options, hang)])
+  for (const call of [client.acquire('n', options), client.acquireAll(['n'], options)])
     await rejects(call, /^renewFor needs a function to run/)
   const lease = await scripted().acquire()
   await rejects(lease.run(options as never, hang as never), /the first argument of run\(\)/)
