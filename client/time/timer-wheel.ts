@@ -8,6 +8,7 @@
  */
 
 import type { Clocks, Timer } from './clocks.js'
+import { StallMeter } from './stall-meter.js'
 
 const BUCKETS = 512
 const BUCKET_MS = 8
@@ -69,6 +70,7 @@ export class Timeout extends Deadline {
 }
 
 export class TimerWheel {
+  readonly stalls: StallMeter
   readonly #clocks: Clocks
   /** Each bucket's list is created on first use. */
   readonly #rings: (Ring | undefined)[] = new Array<Ring | undefined>(BUCKETS).fill(undefined)
@@ -87,6 +89,7 @@ export class TimerWheel {
 
   constructor(clocks: Clocks) {
     this.#clocks = clocks
+    this.stalls = new StallMeter(clocks)
     this.#firedMs = clocks.monotonicMs()
   }
 
