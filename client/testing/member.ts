@@ -1,12 +1,10 @@
-/** Assembles a member from the real state machine, log, store, replica and sessions, on an in-memory disk. */
-import { createIntake, type Intake } from '@leasehold/server/intake'
+/** Assembles a member from the real state machine, log, store, replica and services, on an in-memory disk. */
 import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { silent } from '@leasehold/server/ports'
-import { createPublisher, type Publisher } from '@leasehold/server/publish'
-import { createQuotas, type QuotaService } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
-import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
+import { createServices, type Services } from '@leasehold/server/services'
+import type { Socket, SocketHandle } from '@leasehold/server/session'
 import { type MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
 import type { TestMachine } from './machine.js'
 import type { Acceptor } from './network.js'
@@ -30,21 +28,13 @@ export class TestMember implements Acceptor {
   readonly machine: TestMachine
   readonly replica: Replica
   readonly #store: Store
-  readonly #intake: Intake
-  readonly #quotas: QuotaService
-  readonly #publisher: Publisher
-  readonly #sessions: Sessions
+  readonly #services: Services
 
-  private constructor(machine: TestMachine, store: Store, replica: Replica, random: SeededRandom) {
+  private constructor(machine: TestMachine, store: Store, replica: Replica, services: Services) {
     this.machine = machine
     this.replica = replica
     this.#store = store
-    const shared = { replica, clock: machine, telemetry: silent }
-    this.#quotas = createQuotas({ ...shared, random })
-    this.#intake = createIntake({ ...shared, random, quotas: this.#quotas })
-    this.#publisher = createPublisher(shared)
-    const info = { leaderUrl: null }
-    this.#sessions = createSessions({ ...shared, intake: this.#intake, publisher: this.#publisher, info })
+    this.#services = services
   }
 
   /** Starts a member and resolves once it is serving. `fatal` receives errors that would terminate a real member. */
@@ -62,20 +52,18 @@ export class TestMember implements Acceptor {
     const log = faults.log?.(raftLog) ?? raftLog
     const realReplica = await createReplica({ log, store, machine: state, fatal, ...shared })
     const replica = faults.replica?.(realReplica) ?? realReplica
-    return new TestMember(machine, store, replica, random)
+    const services = createServices({ replica, disk, ...shared })
+    await services.load()
+    return new TestMember(machine, store, replica, services)
   }
 
   accept(socket: Socket): SocketHandle {
-    return this.#sessions.accept(socket)
+    return this.#services.sessions.accept(socket)
   }
 
   /** Shuts down gracefully: accepted requests are completed and persisted. */
   async close(): Promise<void> {
-    this.#intake.drain()
-    this.#sessions.close()
-    this.#publisher.close()
-    this.#intake.close()
-    await this.#quotas.close(this.machine.monotonicMs())
+    await this.#services.close()
     await this.replica.close()
     await this.#store.close()
   }

@@ -9,7 +9,7 @@ import { Readable } from 'node:stream'
 import { GROUP_FORMAT } from '@leasehold/protocol'
 import { installBootstrapKey, KeySetSync } from '../access/index.js'
 import type { HttpInfo, ServerTelemetry } from '../http/index.js'
-import { createIntake, type Intake } from '../intake/index.js'
+import type { Intake } from '../intake/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { timeoutScaleOf } from '../log/index.js'
 import { Machine } from '../machine/index.js'
@@ -24,9 +24,8 @@ import {
   tlsSockets,
 } from '../peers/index.js'
 import type { Random } from '../ports/index.js'
-import { createPublisher } from '../publish/index.js'
-import { createQuotas } from '../quota/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
+import { createServices } from '../services/index.js'
 import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
 import { CertificateNotices, TlsClientPort } from '../tls/index.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
@@ -45,9 +44,6 @@ import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
 import { StartupResponder } from './startup-responder.js'
-
-/** How long a stopping member waits to return its unspent quota tokens. */
-const QUOTA_RETURN_TIMEOUT_MS = 1_000
 
 /** The listen backlog, capped by the kernel. A client that finds it full retries only after a second. */
 const BACKLOG = 8_192
@@ -186,12 +182,9 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(() => replica.close())
   onClose(async () => engine.close())
   const peers = engine.peerPort(replica)
-  const quotas = createQuotas({ replica, ...keyedQuotaOptions(config, disk), ...shared })
-  onClose(() => quotas.close(realClock.monotonicMs() + QUOTA_RETURN_TIMEOUT_MS))
-  replica.awaitsKeys = () => quotas.awaitsKeys
-  const publisher = createPublisher({ replica, ...shared })
-  onClose(async () => publisher.close())
-  const intake = createIntake({ replica, quotas, ...shared })
+  const services = createServices({ replica, disk, quotaKeysMax: config.quotaKeysMax, ...shared })
+  onClose(() => services.close())
+  const { intake, publisher } = services
   const http = await createHttp({
     replica,
     intake,
@@ -213,7 +206,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   // Start only after everything is loaded: a long event-loop stall would drop the peer links.
   await engine.start(replica)
   if (peerListener !== null) answerActivityQueries(peerListener, replica, http.activity)
-  await quotas.load()
+  await services.load()
   const stopBootstrapKey = bootstrapKey && installBootstrapKey(bootstrapKey, replica, realClock, telemetry)
   onClose(async () => stopBootstrapKey?.())
   const keySetSync = new KeySetSync(auth.issuers?.keySets ?? [], { replica, clock: realClock })
@@ -265,12 +258,6 @@ async function createEngine(etcd: EtcdSettings | undefined, options: EngineOptio
   if (peerListener === null) throw new PeeringError('a member on etcd needs a peer port: set --peer-listen')
   const { EtcdEngine } = await import('./etcd-engine.js')
   return new EtcdEngine({ ...options, peerListener }, etcd)
-}
-
-/** The storage and capacity for the buckets of per-key quotas. */
-function keyedQuotaOptions({ quotaKeysMax }: ServerConfig, disk: LevelDisk) {
-  const keyFiles = { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) }
-  return { keyFiles, ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }) }
 }
 
 /** Warns about an incomplete security setup. */

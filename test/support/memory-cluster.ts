@@ -7,6 +7,7 @@ import { SeededRandom, TestMachine, TestTime } from '@leasehold/client/testing'
 import type { Formats, PeerId } from '@leasehold/protocol'
 import type { Random, Transport } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
+import type { ServicesSettings } from '@leasehold/server/services'
 import type { Test } from 'tap'
 import { MemoryMember, type ProcessPorts, raftEngine, type TestEngine } from './memory-member.js'
 import { VirtualNetwork } from './virtual-network.js'
@@ -23,8 +24,9 @@ export interface MemoryClusterOptions {
   readonly seed?: number
   /** For every process. */
   readonly replica?: Partial<ReplicaOptions>
-  /** Whether members accept the sessions of `client()`. */
+  /** Whether members run their services, as in production, and accept the sessions of `client()`. */
   readonly serve?: boolean
+  readonly services?: ServicesSettings
   /** If set, `until` advances time in steps of this length. Otherwise it stops when the promise settles. */
   readonly stepMs?: number
   readonly time?: TestTime

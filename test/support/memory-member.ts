@@ -1,12 +1,13 @@
 /** A member of a `MemoryCluster`: the real state machine, log, store and replica, with its own disk and clock. */
 import { TestMachine, TestNetwork } from '@leasehold/client/testing'
 import { type ClientCommand, FORMATS, type PeerId, peerIdOf, type Reply } from '@leasehold/protocol'
-import { createIntake, type Intake } from '@leasehold/server/intake'
+import type { Intake } from '@leasehold/server/intake'
 import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine } from '@leasehold/server/machine'
 import { type Disk, type Random, silent, type Telemetry, type Transport } from '@leasehold/server/ports'
 import { ReplicaLifecycle, type ReplicaOptions } from '@leasehold/server/replica'
-import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
+import { createServices, type Services } from '@leasehold/server/services'
+import type { Sessions, Socket, SocketHandle } from '@leasehold/server/session'
 import {
   bootstrapDirectory,
   directoryState,
@@ -105,6 +106,8 @@ export class MemoryMember {
   store!: Store
   log!: ReplicatedLog
   replica!: ReplicaLifecycle
+  /** Undefined unless the cluster serves clients. */
+  services!: Services
   /** Null unless the cluster serves clients. */
   front: { readonly intake: Intake; readonly sessions: Sessions; accept(socket: Socket): SocketHandle } | null = null
   #engine: TestEngine | null = null
@@ -141,13 +144,7 @@ export class MemoryMember {
   /** SIGTERM: drains the sessions, finishes accepted requests and shuts down. */
   async stop(): Promise<void> {
     const { front, cluster } = this
-    if (front !== null) {
-      front.intake.drain()
-      front.sessions.drain()
-      for (let tries = 0; front.intake.inFlight > 0 && tries < 100; tries++) await cluster.advance(5)
-      front.sessions.close()
-      front.intake.close()
-    }
+    if (front !== null) await cluster.until(this.services.close())
     await cluster.until(this.replica.close())
     this.#ended()
   }
@@ -203,24 +200,21 @@ export class MemoryMember {
       return this.log
     }
     this.replica = await assembleReplica({ ...ports, headroom, ...settings, freshMachine }, createLog, version)
-    await this.replica.start()
+    const { replica } = this
+    const services = cluster.options.serve ? createServices({ ...ports, ...cluster.options.services, replica }) : null
+    await replica.start()
+    if (isCurrent()) await services?.load()
     if (!isCurrent()) return
-    if (cluster.options.serve) this.#serve(ports)
+    if (services !== null) this.#serve(services, ports)
     this.state = 'running'
   }
 
-  #serve(ports: ProcessPorts): void {
-    const { replica } = this
-    const intake = createIntake({ ...ports, replica })
-    const authenticator = new Authenticator({ ...ports, replica })
-    const info = {
-      get leaderUrl() {
-        return replica.state.members.find(({ id }) => id === replica.status.leader)?.url ?? null
-      },
-    }
-    const sessions = createSessions({ ...ports, replica, intake, info })
+  #serve(services: Services, ports: ProcessPorts): void {
+    const { intake, sessions } = services
+    const authenticator = new Authenticator({ ...ports, replica: this.replica })
     const accept = (socket: Socket): SocketHandle =>
       sessions.accept(socket, (key, name) => authenticator.identify({ address: 'test', tlsPeer: null }, key, name))
+    this.services = services
     this.front = { intake, sessions, accept }
   }
 

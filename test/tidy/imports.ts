@@ -33,8 +33,8 @@ const BELOW_MEMBER = [
   'etcd-client',
   'replica',
   'quota',
-  'publish',
   'intake',
+  'services',
   'access',
   'http',
   'gateway',
@@ -67,6 +67,10 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['node:crypto', 'node:http', 'node:https', 'jose', 'lru-cache'],
   ),
   'server/session': policy(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
+  'server/services': policy(
+    ['server/session', 'server/intake', 'server/publish', 'server/quota'],
+    ['server/replica', 'server/ports'],
+  ),
   'server/http': policy(
     ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast'],
     ['server/ports', 'server/tls', 'node:*', 'ws'],

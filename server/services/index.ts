@@ -1,0 +1,2 @@
+/** Assembles the services that a member runs on top of its replica. */
+export { createServices, Services, type ServicesOptions, type ServicesSettings } from './services.js'
