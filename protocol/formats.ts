@@ -11,7 +11,7 @@ export interface Formats {
 }
 
 /** The formats that this release supports. */
-export const FORMATS: Formats = { min: 1, max: 5 }
+export const FORMATS: Formats = { min: 1, max: 6 }
 
 /** Adds quotas. */
 export const QUOTA_FORMAT = 2
@@ -111,6 +111,9 @@ export const START_TIME_FORMAT = 5
 
 /** Records elections and membership changes. */
 export const CLUSTER_EVENTS_FORMAT = 5
+
+/** Lets HTTP clients number their acquires and acknowledge the replies, with `Leasehold-Sequence`. */
+export const SEQUENCE_FORMAT = 6
 
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

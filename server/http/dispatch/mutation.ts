@@ -20,7 +20,9 @@ import {
   OK,
   OP,
   ProtocolError,
+  parseSequence,
   type RequestToken,
+  SEQUENCE_FORMAT,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
@@ -30,6 +32,7 @@ import { type RouteReply, sendBody } from '../request/content-negotiation.js'
 import { parseInteger } from '../request/load-shedding-headers.js'
 import { etagOf } from '../request/preconditions.js'
 import type { ProblemExtra } from '../request/problem.js'
+import { requireSequenceFormat } from '../request/sequence.js'
 import type { SchemaOf } from '../schemas/bodies.js'
 import type { CommandResult, Operation, Requester } from './request-types.js'
 import { type CommandOf, type ResultNames, type ResultOp, resultBody } from './result-bodies.js'
@@ -37,11 +40,15 @@ import { type CommandOf, type ResultNames, type ResultOp, resultBody } from './r
 /** The reply of a route that declares the response of this operation. */
 type ResultReply<Op extends ResultOp> = RouteReply<SchemaOf<ResultNames[Op]>>
 
-/** The request token for the Idempotency-Key header, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
+/** The token that Idempotency-Key or Leasehold-Sequence gives, or null. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
   const header = request.headers['idempotency-key']
-  if (header === undefined) return null
+  const sequence = request.headers['leasehold-sequence']
+  if (header === undefined && sequence === undefined) return null
   const knownMs = context.replica.status.clusterMs
+  if (header === undefined) return { ...parseSequence(String(sequence)), knownMs }
+  if (sequence !== undefined)
+    throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Sequence: send either this or an Idempotency-Key, not both')
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
@@ -49,7 +56,8 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
 function parsePollMs({ headers }: FastifyRequest): number | null {
   const header = headers['leasehold-poll-ms']
   if (header === undefined) return null
-  if (headers['idempotency-key'] !== undefined) return parseInteger(header, 'Leasehold-Poll-Ms', 1, LIMITS.waitMsMax)
+  if (headers['idempotency-key'] !== undefined || headers['leasehold-sequence'] !== undefined)
+    return parseInteger(header, 'Leasehold-Poll-Ms', 1, LIMITS.waitMsMax)
   throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Poll-Ms: also send an Idempotency-Key, to keep your place')
 }
 
@@ -104,6 +112,8 @@ export async function submitCommand<Op extends ResultOp>(
   command: CommandOf<ResultOp> & { readonly op: Op },
 ): Promise<FastifyReply> {
   checkClusterId(context, request)
+  if (request.headers['leasehold-sequence'] !== undefined && context.replica.state.format < SEQUENCE_FORMAT)
+    await requireSequenceFormat(context, request)
   const result = await dispatch(context, request, command)
   if (result === null) return reply.hijack()
   const { code, fields } = result

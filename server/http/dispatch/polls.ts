@@ -2,7 +2,7 @@
  * Long polling for queued acquires (`Leasehold-Poll-Ms`). Between polls the request is parked: it stays attached to the
  * replica, so the cluster still counts its waiter as connected, and the next poll resumes it without a log write.
  *
- * Parking is only an optimization. A poll that finds nothing to resume goes through the log, where its Idempotency-Key
+ * Parking is only an optimization. A poll that finds nothing to resume goes through the log, where its request token
  * replays the place in the queue or the outcome. A result that arrives between polls can therefore be dropped.
  */
 import { type Acquire, ERRORS, type ErrorCode, FAILURE, type Reply } from '@leasehold/protocol'
@@ -23,7 +23,7 @@ interface PolledRequest {
 
 const PARAMETERS = ['name', 'holder', 'ttlMs', 'priority', 'lockDelayMs', 'meta', 'slots'] as const
 
-const keyOf = ({ principal, request }: Acquire): string => `${request!.key} ${principal}`
+const keyOf = ({ principal, request }: Acquire): string => `${request!.scope} ${request!.key} ${principal}`
 
 export class Polls<R extends PolledRequest> {
   readonly #clock: Clock

@@ -19,6 +19,7 @@ const header = (description: string, type = 'string') => ({ description, schema:
 
 const RESPONSE_HEADERS = {
   ETag: header('Identifies this state of the resource, for If-Match or If-None-Match'),
+  'Leasehold-Format': header('The active format. From 6, acquires may use Leasehold-Sequence', 'integer'),
   Location: header('The same request at the leader'),
   RateLimit: header(
     '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month", unless the headers would exceed 2.5 KiB',
@@ -86,7 +87,12 @@ function operationOf({ url, schema, config, preValidation }: RouteOptions, compo
   const ownHeaders = headers as Schema | undefined
   const responseOf = ({ description, content, 'x-error-codes': codes }: Response, status: string) => {
     const own = Number(status) < 400 || status === '429' ? (schema!.responseHeaders ?? []) : []
-    const names = ['X-Request-Id', ...own, ...(HEADERS_BY_STATUS[status] ?? [])]
+    const names = [
+      'X-Request-Id',
+      ...(url.startsWith('/v1/leases') ? ['Leasehold-Format'] : []),
+      ...own,
+      ...(HEADERS_BY_STATUS[status] ?? []),
+    ]
     return {
       description,
       headers: Object.fromEntries(names.map((name) => [name, { $ref: `#/components/headers/${name}` }])),

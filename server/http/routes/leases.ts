@@ -13,6 +13,7 @@ import {
   AcquireHeaders,
   BODY_ERRORS,
   Canceled,
+  CancelHeaders,
   Granted,
   Headers,
   HolderQuery,
@@ -73,19 +74,22 @@ function acquireRoutes(app: App, context: Context): void {
       config: { op: OP.cancelWait },
       schema: {
         operationId: 'cancelAcquire',
-        summary: 'Cancel the acquire that has this Idempotency-Key',
+        summary: 'Cancel the acquire that has this Idempotency-Key or Leasehold-Sequence',
         description: 'Removes the request from the queue, or releases the grant or offer that it already received.',
         params: NameParams,
         querystring: NoQuery,
-        headers: IdempotentHeaders,
-        response: responses({ 200: Canceled }, WRITE_ERRORS),
+        headers: CancelHeaders,
+        response: responses({ 200: Canceled }, [...WRITE_ERRORS, 'UPGRADE_PENDING']),
       },
     },
     (request, reply) => {
       checkName(request.params.name, 'name')
       const token = parseRequestToken(context, request)
       if (token === null)
-        throw new ProtocolError('INVALID_ARGUMENT', 'Idempotency-Key: send the key of the acquire to cancel')
+        throw new ProtocolError(
+          'INVALID_ARGUMENT',
+          'Idempotency-Key: send the key, or the Leasehold-Sequence, of the acquire to cancel',
+        )
       const { scope, key } = token
       const { principal } = request.span
       return submitCommand(context, request, reply, { op: OP.cancelWait, principal, scope, key })

@@ -397,12 +397,21 @@ export const IdempotentHeaders = Type.Object({
   ...Headers.properties,
   'idempotency-key': Header('Identifies the request across retries: 1 to 255 visible ASCII characters'),
 })
-export const AcquireHeaders = Type.Object({
+export const CancelHeaders = Type.Object({
   ...IdempotentHeaders.properties,
-  'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
+  'leasehold-sequence': Header(
+    'ID:NUMBER:LOWEST. Identifies an acquire in place of Idempotency-Key, and acknowledges those of this ID below LOWEST. Needs format 6',
+  ),
+})
+export const AcquireHeaders = Type.Object({
+  ...CancelHeaders.properties,
+  'leasehold-poll-ms': Header(
+    'While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key or a Leasehold-Sequence',
+  ),
 })
 export const TakeHeaders = Type.Object({
-  ...AcquireHeaders.properties,
+  ...IdempotentHeaders.properties,
+  'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
   'leasehold-caller': Header('With waitMs: who takes turns at a shared quota; default: Leasehold-Client'),
   'leasehold-waited-ms': Header('With waitMs: how long the take has already waited, which sets its place in the queue'),
 })

@@ -24,7 +24,7 @@ export function cancelWait(state: State, command: CancelWait): Reply {
   }
   if (scope !== null && typeof key === 'number' && key < state.scopes.lowestOf(scope)) return canceled(false)
   // The acquire itself may still arrive.
-  if (state.scopes.isFull(principal)) return tooManyRecords(principal)
+  if (state.scopes.isFull(principal)) return tooManyRecords(state, principal)
   const opened = scope ?? state.scopes.open(principal, command.scope)
   state.records.settle(state.records.create(opened, key, -1), OUTCOME.canceled)
   return canceled(false)

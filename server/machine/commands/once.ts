@@ -6,7 +6,7 @@
  * 3. Otherwise reject the request if it is stale or its principal has too many records.
  * 4. Execute the command.
  */
-import type { ClientCommand, Reply, RequestToken } from '@leasehold/protocol'
+import { type ClientCommand, isSequenceScope, type Reply, type RequestToken } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord, type Scope } from '../idempotency/record.js'
 import { rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
@@ -40,7 +40,7 @@ export function once<C extends IdempotentCommand>(
     if (reply !== null) return reply
   } else {
     if (isStale(state, scope, request)) return staleReply()
-    if (state.scopes.isFull(principal)) return tooManyRecords(principal)
+    if (state.scopes.isFull(principal)) return tooManyRecords(state, principal)
     record = state.records.create(state.scopes.open(principal, request.scope), request.key, digest)
   }
   const reply = execute(state, command, record)
@@ -48,11 +48,16 @@ export function once<C extends IdempotentCommand>(
   return reply
 }
 
-export const tooManyRecords = (principal: string) =>
-  rejected(
+export function tooManyRecords({ limits }: State, principal: string): Reply {
+  const { recordsPerPrincipalMax: max, retentionMs } = limits
+  return rejected(
     'LIMIT_REACHED',
-    `${principal} has reached the per-principal limit of pending requests and idempotency records`,
+    `${principal} has reached the per-principal limit of ${max} pending requests and idempotency records; nothing ` +
+      `was executed. A request with an Idempotency-Key keeps its record for ${retentionMs / 1_000} s, which allows ` +
+      `${Math.floor((max * 1_000) / retentionMs)} a second. Send Leasehold-Sequence instead, as the current Python ` +
+      'client does, and reuse each client for many calls; or spread the load over more principals',
   )
+}
 
 /** A new mark is not stored if the principal is at its limit. The request is still checked against its own mark. */
 function raiseMark(state: State, principal: string, request: RequestToken): void {
@@ -62,7 +67,8 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   if ((before === null || before.mark === null) && state.scopes.isFull(principal)) return
   const scope = before ?? state.scopes.open(principal, request.scope)
   // The session has acknowledged these requests, so it no longer waits for their replies.
-  for (const id of state.records.dropBelow(scope, mark, request.lowest, state.waiters)) {
+  const unlimited = isSequenceScope(scope.name) ? null : state.waiters
+  for (const id of state.records.dropBelow(scope, mark, request.lowest, unlimited)) {
     state.waiters.remove(state.waiters.get(id)!)
     state.settle(id, staleReply())
   }

@@ -77,10 +77,10 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
   }
 
   /**
-   * Drops the records with keys in [from, mark), except those of unlimited waits. Returns the waiter ids of the queued
-   * ones, in key order.
+   * Drops the records with keys in [from, mark), except those of unlimited waits if `table` is given. Returns the
+   * waiter ids of the queued ones, in key order.
    */
-  dropBelow(scope: Scope, from: number, mark: number, table: WaiterDeadlines): number[] {
+  dropBelow(scope: Scope, from: number, mark: number, table: WaiterDeadlines | null): number[] {
     const waiters: number[] = []
     const records = scope.records
     if (mark - from <= records.current.size) {
@@ -135,10 +135,10 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     return all.filter((record) => record.outcome === OUTCOME.queued)
   }
 
-  #dropOne(record: RequestRecord | undefined, table: WaiterDeadlines, waiters: number[]): void {
-    if (record === undefined || record.outcome === OUTCOME.displaced) return
+  #dropOne(record: RequestRecord | undefined, table: WaiterDeadlines | null, waiters: number[]): void {
+    if (record === undefined || (table !== null && record.outcome === OUTCOME.displaced)) return
     if (record.outcome === OUTCOME.queued) {
-      if (table.isUnlimited(record.ref)) return
+      if (table?.isUnlimited(record.ref)) return
       waiters.push(record.ref)
     }
     this.#remove(record)

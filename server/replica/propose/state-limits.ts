@@ -3,7 +3,13 @@
  * budget (state-budget.ts) and the number of idempotency records (dedup-limit.ts). It must never reject the retry of
  * a request that was already executed: the sender would conclude that the request failed.
  */
-import { type ClientCommand, type ErrorCode, INTERNAL_OP, TRIM_TOMBSTONES_FORMAT } from '@leasehold/protocol'
+import {
+  type ClientCommand,
+  type ErrorCode,
+  INTERNAL_OP,
+  isSequenceScope,
+  TRIM_TOMBSTONES_FORMAT,
+} from '@leasehold/protocol'
 import type { Applier } from '../apply/applier.js'
 import { consumesSpace } from '../disk/space-guard.js'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -110,8 +116,8 @@ export class StateLimits {
   }
 }
 
-/** The client library counts its attempts. A request with an Idempotency-Key may be a retry without indicating it. */
+/** The client library counts its attempts. An HTTP request may be a retry without indicating it. */
 function mayBeRetry(command: ClientCommand, attempt: number): boolean {
   if (!('request' in command) || command.request === null) return false
-  return attempt > 1 || typeof command.request.key === 'string'
+  return attempt > 1 || typeof command.request.key === 'string' || isSequenceScope(command.request.scope)
 }
