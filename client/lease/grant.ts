@@ -13,6 +13,9 @@ import { type Mark, validityMs } from '../time/validity.js'
 import { type Context, contextOfShared, NO_CONTEXT } from '../util/context.js'
 import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
 
+/** Stalls are named as the cause of an expiry if they took this much of the TTL. */
+const STALLED_SHARE = 1 / 3
+
 /** Shared by all grants of a client. */
 export interface GrantDeps {
   readonly timeline: Timeline
@@ -71,6 +74,8 @@ export class Grant extends WheelEntry implements TimeJumpListener {
    */
   #ended: LossReason | null = null
   #lost: LeaseLostError | null = null
+  /** If stalls of the event loop caused the end, a sentence about them for messages. */
+  stallHint: string | null = null
   #loss: AbortController | null = null
   /** The acquirer's async context, for the final event. Null if the channel had no subscriber. */
   context: Context | null = null
@@ -131,7 +136,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   get lost(): LeaseLostError | null {
     if (this.#ended === null || this.#lost !== null) return this.#lost
     const { name, token } = this.info
-    const message = lossMessage(name, token, this.#ended, this.renewer?.explain(this.#ended))
+    const message = lossMessage(name, token, this.#ended, this.stallHint ?? this.renewer?.explain(this.#ended))
     this.#lost = new LeaseLostError(name, token, this.#ended, 'yes', message)
     return this.#lost
   }
@@ -141,6 +146,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     const { clockRate, timeline } = this.#deps
     const mark = clockRate.answered(sent, clusterMs)
     if (this.#ended !== null) return
+    this.#deps.wheel.stalls.watch(ttlMs)
     this.failures = 0
     this.renewalError = null
     this.connection = this.#deps.connections.generation
@@ -157,6 +163,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   lose(reason: LossReason): void {
     if (this.#ended !== null) return
     this.#ended = reason
+    if (reason === 'expired' || reason === 'unreachable') this.stallHint = this.#explainStalls()
     this.#deps.wheel.clear(this)
     this.#deps.expiryPoller.delete(this)
     this.#deps.onGrantEnded(this)
@@ -203,6 +210,15 @@ export class Grant extends WheelEntry implements TimeJumpListener {
 
   timeJumped(): void {
     this.due()
+  }
+
+  #explainStalls(): string | null {
+    const { totalMs, longestMs } = this.#deps.wheel.stalls.since(this.#mark)
+    if (totalMs === 0 || totalMs < this.info.ttlMs * STALLED_SHARE) return null
+    const stalls = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
+    const advice = `keep synchronous steps under a tenth of ttl (${this.info.ttlMs} ms) and await ensure() between them, or use a worker thread`
+    const failure = this.renewalError === null ? '' : `. The last renewal failed: ${this.renewalError.message}`
+    return `${stalls}: ${advice}${failure}`
   }
 
   #arm(): void {

@@ -76,10 +76,10 @@ export function throwIfLost(grants: readonly Grant[]): void {
 
 /** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */
 export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
-  const { lossReason, renewer, warned } = grant
+  const { lossReason, renewer, stallHint, warned } = grant
   if (lossReason === null || warned) return
   // Work that renews by itself learns of a failed renewal from ensure(). Under renewFor, no call would throw it.
-  const help = renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
+  const help = stallHint ?? renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
   if (help === null) return
   grant.warned = true
   warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)

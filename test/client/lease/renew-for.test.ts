@@ -172,7 +172,7 @@ t.test('work that returns after renewFor, but within the TTL, succeeds', async (
 
 t.test('a loss names its cause', async (t) => {
   const causes: [RegExp, (world: FakeWorld, client: Client) => unknown][] = [
-    [/expired\. renewFor cannot renew while the event loop is blocked/, (world) => world.machine.stall(1_500)],
+    [/expired\. The event loop was blocked for at least 1[45]\d\d ms/, (world) => world.machine.stall(1_500)],
     [/expired\. The client was closed/, (_, client) => client.close()],
     [/ended: released$/, (_, client) => client.close({ release: true })],
     [/unreachable\. (A renewal got no reply|The last renewal failed)/, (world) => world.partition(true)],
