@@ -460,8 +460,9 @@ export class PendingCalls implements CallTable {
    * retry at once starve the sockets, and with them the replies that end the overload.
    */
   #rejectLocally(call: Call, error: LeaseholdError): void {
-    // A closed client has no sockets to starve, and a test's clocks may have stopped.
-    if (error.code === 'CLOSED') queueMicrotask(() => call.failed(error))
+    // A closed client has no sockets to starve, and a test's clocks may have stopped. Fake timers replace
+    // `queueMicrotask`.
+    if (error.code === 'CLOSED') void Promise.resolve().then(() => call.failed(error))
     else if (this.#unsent.push({ call, error }) === 1) this.#deps.clocks.soon(this.#failUnsent)
   }
 
