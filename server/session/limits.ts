@@ -1,10 +1,12 @@
 /** Limits of sessions. Bytes are encoded frames in the socket's buffer. */
 import { assertRules, LIMITS } from '@leasehold/protocol'
+import { SLOW_CLIENT_LIMITS } from '../ports/index.js'
 
 export const SESSION_LIMITS = {
   sessionsMax: 20_000,
-  /** Time from connecting until the client's hello has arrived. */
+  /** Time from connecting until the client's hello has arrived. After that it is one of the slow clients. */
   handshakeTimeoutMs: 10_000,
+  ...SLOW_CLIENT_LIMITS,
   /** Interval of the checks for late handshakes and slow readers. */
   tickMs: 1_000,
   /** Interval of the check whether this member can serve. */

@@ -4,7 +4,7 @@
  */
 import { type Hello, LIMITS, type Push, REVISION, RequestReader, type Welcome } from '@leasehold/protocol'
 import { AuthContext, type Authenticate, type Intake } from '../intake/index.js'
-import type { Clock, Telemetry } from '../ports/index.js'
+import { type Clock, SlowClients, type Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica, Revocation } from '../replica/index.js'
 import { GoAwayNotifier } from './go-away-notifier.js'
@@ -42,6 +42,8 @@ export class Sessions {
   readonly #open = new Set<Session>()
   readonly #byId = new Map<string, Session>()
   readonly #byClient = new Map<string, Set<Session>>()
+  /** Sessions whose hello is overdue. */
+  readonly #slow: SlowClients<Session>
   readonly #goAway: GoAwayNotifier
   readonly #stops: (() => void)[]
   #welcome: Welcome | null = null
@@ -59,6 +61,10 @@ export class Sessions {
     this.#publisher = options.publisher ?? null
     this.#info = options.info
     this.feed = new WatchFeed(options.replica, options.telemetry, this.limits)
+    // When thousands connect at once, a well-behaved client can be this slow, so the error is retryable.
+    this.#slow = new SlowClients(this.clock, this.limits, (session) =>
+      session.reject('OVERLOADED', `no handshake within ${this.limits.handshakeTimeoutMs} ms`, CLOSE.tryAgainLater),
+    )
     this.#goAway = new GoAwayNotifier({
       replica: options.replica,
       awayAfterMs: this.limits.awayAfterMs,
@@ -149,6 +155,7 @@ export class Sessions {
   /** Call after the handshake. Closes an older connection of the same session; retries take over its waiters. */
   register(session: Session, hello: Hello, auth: AuthContext): void {
     const id = sessionKey(hello, auth)
+    this.#slow.delete(session)
     this.#byId.get(id)?.close(CLOSE.policy, 'the session was resumed on a newer connection')
     this.#byId.set(id, session)
     for (const name of holderNames(hello, auth))
@@ -157,6 +164,7 @@ export class Sessions {
 
   unregister(session: Session): void {
     this.#open.delete(session)
+    this.#slow.delete(session)
     const { hello, auth } = session
     if (hello !== null && auth !== null) {
       const id = sessionKey(hello, auth)
@@ -190,9 +198,7 @@ export class Sessions {
     const nowMs = this.clock.monotonicMs()
     const lateMs = nowMs - this.limits.handshakeTimeoutMs
     for (const session of [...this.#open]) {
-      // When thousands connect at once, a well-behaved client can be this slow, so the error is retryable.
-      if (session.hello === null && session.openedMs <= lateMs)
-        session.reject('OVERLOADED', `no handshake within ${this.limits.handshakeTimeoutMs} ms`, CLOSE.tryAgainLater)
+      if (session.hello === null && session.openedMs <= lateMs) this.#slow.add(session)
       else session.tick(nowMs)
     }
   }

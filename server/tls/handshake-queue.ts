@@ -9,14 +9,14 @@
  */
 import type { Socket } from 'node:net'
 import { LINE_FIRST_WORD_MS, LINE_PROTOCOL } from '@leasehold/protocol'
-import type { Clock } from '../ports/index.js'
+import { type Clock, SLOW_CLIENT_LIMITS, SlowClients } from '../ports/index.js'
 
 export const HANDSHAKE_QUEUE = {
   /** Handshakes started per queue and event-loop iteration. Each takes about 1 ms. */
   batchSize: 8,
   /** The longest that session handshakes yield to arriving connections. */
   yieldMsMax: 100,
-  /** Maximum time from accepting a connection to starting its handshake. */
+  /** Maximum time from accepting a connection to starting its handshake, unless it is kept as a slow client. */
   waitMsMax: LINE_FIRST_WORD_MS,
   /** Bytes read from a queued connection. Reading is the only way to notice that the client has closed it. */
   firstBytesMax: 8_192,
@@ -32,6 +32,8 @@ export class HandshakeQueue {
   readonly #clock: Clock
   readonly #sessions: QueuedConnection[] = []
   readonly #others: QueuedConnection[] = []
+  /** Connections that have sent nothing for `waitMsMax`. */
+  readonly #silent: SlowClients<Socket>
   /** Whether a connection has arrived since the last iteration. */
   #hasArrivals = false
   #scheduled = false
@@ -39,6 +41,7 @@ export class HandshakeQueue {
 
   constructor(clock: Clock) {
     this.#clock = clock
+    this.#silent = new SlowClients(clock, SLOW_CLIENT_LIMITS, (socket) => socket.destroy())
   }
 
   /** Calls `begin` when the handshake may start. The bytes received until then are put back on the socket. */
@@ -47,7 +50,13 @@ export class HandshakeQueue {
     let queue: QueuedConnection[] = []
     let chunks: Buffer[] = []
     const end = () => void socket.destroy()
-    const cancelTimer = this.#clock.after(HANDSHAKE_QUEUE.waitMsMax, end)
+    const stopTimer = this.#clock.after(HANDSHAKE_QUEUE.waitMsMax, () =>
+      chunks.length === 0 ? this.#silent.add(socket) : end(),
+    )
+    const cancelTimer = () => {
+      stopTimer()
+      this.#silent.delete(socket)
+    }
     const onClose = () => {
       cancelTimer()
       const at = queue.indexOf(entry)

@@ -7,13 +7,18 @@ import { createServer, type Server } from 'node:https'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import { ERRORS } from '@leasehold/protocol'
-import type { Clock } from '../ports/index.js'
+import { type Clock, SLOW_CLIENT_LIMITS, type SlowClientLimits, SlowClients } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
 import { HandshakeQueue } from './handshake-queue.js'
 import { PeerCertificates, type TlsPeer } from './peer-certificates.js'
 import { PendingHandshakes } from './pending-handshakes.js'
 
-const HANDSHAKE_MS = 10_000
+interface HandshakeLimits extends SlowClientLimits {
+  /** A handshake that takes longer makes its client one of the slow clients. */
+  readonly handshakeMs: number
+}
+
+const HANDSHAKE_LIMITS: HandshakeLimits = { handshakeMs: 10_000, ...SLOW_CLIENT_LIMITS }
 /** High, because all clients of a failed member reconnect at once. */
 const HANDSHAKES_MAX = 8_192
 
@@ -47,21 +52,24 @@ function installQueue(server: Server, queue: HandshakeQueue): void {
 export class TlsClientPort {
   readonly #credentials: Credentials
   readonly #clock: Clock
+  readonly #limits: HandshakeLimits
   /** Null if client certificates are not requested. */
   readonly #peerCertificates: PeerCertificates | null
 
-  constructor(credentials: Credentials, clock: Clock) {
+  constructor(credentials: Credentials, clock: Clock, limits = HANDSHAKE_LIMITS) {
     this.#credentials = credentials
     this.#clock = clock
+    this.#limits = limits
+    const longestHandshakeMs = limits.handshakeMs + limits.slowClientMs
     this.#peerCertificates =
-      credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
+      credentials.authorities === null ? null : new PeerCertificates(credentials, clock, longestHandshakeMs)
   }
 
   /** Like `https.createServer`, with this port's TLS settings. */
   createServer(options: ServerOptions, listener: RequestListener): Server {
     const requestCert = this.#peerCertificates !== null
     // Health checks need no certificate, so the requirement is enforced per request.
-    const tls = { requestCert, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
+    const tls = { requestCert, rejectUnauthorized: false, handshakeTimeout: this.#limits.handshakeMs }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
     installQueue(server, new HandshakeQueue(this.#clock))
     const handshakes = new PendingHandshakes(server, HANDSHAKES_MAX)
@@ -71,10 +79,13 @@ export class TlsClientPort {
       closeAll()
       handshakes.destroyAll()
     }
+    const slow = new SlowClients<TLSSocket>(this.#clock, this.#limits, (socket) => socket.destroy())
+    server.on('secureConnection', (socket) => slow.delete(socket))
     // The default listener would treat the error as a malformed HTTP request and respond on the failed connection.
     server.removeAllListeners('tlsClientError')
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
       if (error.code === 'ERR_SSL_HTTP_REQUEST') handshakes.rawSocket(socket)?.end(PLAIN_HTTP_RESPONSE)
+      else if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') slow.add(socket.once('close', () => slow.delete(socket)))
       else socket.destroy()
     })
     if (this.#peerCertificates !== null)

@@ -2,6 +2,7 @@
 import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import { LINE_PROTOCOL } from '@leasehold/protocol'
+import { SLOW_CLIENT_LIMITS } from '@leasehold/server/ports'
 import { HANDSHAKE_QUEUE, HandshakeQueue } from '#server/tls/handshake-queue.js'
 import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -76,6 +77,8 @@ t.test('closed and silent connections get no handshake, and one that sends too m
   const [silent, served] = [connect(), connect().send('in ').send('pieces')]
   t.same(iterate(), ['in pieces'])
   clock.advance(waitMsMax)
+  t.notOk(silent.destroyed, 'its client may be busy')
+  clock.advance(SLOW_CLIENT_LIMITS.slowClientMs)
   t.same([silent.destroyed, served.destroyed], [true, false])
   t.ok(connect().send('x'.repeat(firstBytesMax + 1)).paused)
 })
