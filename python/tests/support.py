@@ -18,7 +18,7 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from leasehold import Client, LeaseholdError, _clock, _timers, _transport
+from leasehold import Client, LeaseholdError, _clock, _sequences, _timers, _transport
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
@@ -66,8 +66,16 @@ class Member:
         node = ["node"] if context else ["node", MID_MONTH]  # Certificates need the real date.
         serve = [*node, ROOT / "server/dist/cli/main.js", "serve", "--listen", f"127.0.0.1:{self.port}"]
         serve += ["--election-timeout", "2s"]  # The longest, so that a busy machine does not depose a leader.
-        self.process = subprocess.Popen([*serve, "--data", temporary_directory(), *flags], stdout=subprocess.DEVNULL)
+        self._serve = [*serve, "--data", temporary_directory()]
+        self.process = subprocess.Popen([*self._serve, *flags], stdout=subprocess.DEVNULL)
         atexit.register(self.kill)
+
+    def restart(self, *flags):
+        """Stops gracefully, and starts on the same data with these flags instead."""
+        self.process.terminate()
+        self.process.wait(HANG)
+        self.process = subprocess.Popen([*self._serve, *flags], stdout=subprocess.DEVNULL)
+        return self.ready()
 
     def ready(self):
         def probe():
@@ -210,6 +218,7 @@ async def patient_attempt(transport, sending, endpoint, number, _patience, attem
 class Case(unittest.TestCase):
     def setUp(self):
         self.name = uuid.uuid4().hex
+        _sequences._shared.clear()  # A stub may get the port of an earlier one.
         self._patience = mock.patch.object(_transport.Transport, "_attempt", patient_attempt)
         self._patience.start()
         self.addCleanup(self._patience.stop)

@@ -114,6 +114,7 @@ class Secrets:
         if tls_files[2] and not tls_files[1]:
             raise InvalidArgumentError("key needs cert")
         self.credential = None if credential is None else _check_credential(credential, "credential")
+        self.authenticates = any(one is not None for one in (credential, credential_file, tls_files[1]))
         self.context: ssl.SSLContext | None = None
         self._credential_file, self._tls, self._tls_files = credential_file, tls, tls_files
         self._stamps: list[tuple[int, int, int]] | None = None

@@ -20,6 +20,7 @@ from ._http import Connection
 from ._lanes import Lane, Lanes
 from ._refunds import Refunds
 from ._runtime import Runtime, Wakeup, lock
+from ._sequences import Sequences, sequences_of
 from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
@@ -71,6 +72,8 @@ class Call:
     attempts: int | None = None
     """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
     maybe_executed: bool = False
+    on_success: Callable[[], None] | None = None
+    """For `clean_up`, which may succeed after its caller has left."""
 
 
 @dataclass
@@ -179,7 +182,9 @@ class Transport:
         self._server_name, self._name = server_name, name
         self.timeout, self.clock = timeout, clock
         self._process = _ProcessState(new_runtime(), endpoints)
-        self._cluster_id: str | None = None
+        self.cluster_id: str | None = None
+        # Sequences are scoped to the principal, which is the name unless there is a credential.
+        self._identity = frozenset(endpoint.url for endpoint in endpoints), None if secrets.authenticates else name
         self._closed = False
         self.counted: dict[tuple[str, ...], bool] = {}
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
@@ -204,6 +209,10 @@ class Transport:
         return self._state.refunds
 
     @property
+    def sequences(self) -> Sequences:
+        return sequences_of(self._identity)
+
+    @property
     def write_patience(self) -> float:
         return self._state.write_patience
 
@@ -218,7 +227,7 @@ class Transport:
     async def wait(self, call: Call, wait_end: float, target: Hashable, timeout: float | None = None) -> Reply:
         """Long-polls an acquire or a take until `wait_end`, a `time.monotonic()` that may be infinite.
 
-        The call needs an Idempotency-Key. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
+        The call needs a request ID. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
         Calls with an equal `target` must be served in order of arrival. Returns STILL_WAITING only after `wait_end`.
         """
         lanes, wait = self._state.lanes, _Wait(self.runtime.wakeup(), wait_end)
@@ -322,7 +331,8 @@ class Transport:
             refusal = error if error.code == "LIMIT_REACHED" else None
             error.executed = "unknown" if call.maybe_executed else "no"
             some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
-            retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours)
+            assumed = "Leasehold-Cluster-Id" in call.headers  # The caller has only guessed the cluster.
+            retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours and not assumed)
             if not retry or (call.maybe_executed and not call.repeatable):
                 raise error
             # Trying each member once is free and immediate. Anything more is a retry.
@@ -350,11 +360,14 @@ class Transport:
 
         async def send(timeout: float) -> Reply | LeaseholdError:
             try:
-                return await self.send(call, timeout, cleanup=True)
+                reply = await self.send(call, timeout, cleanup=True)
             except LeaseholdError as error:
                 if error.retryable:
                     self._state.cleanups.append(call)
                 return error
+            if reply.code is None and call.on_success is not None:
+                call.on_success()
+            return reply
 
         async def send_despite_interruption() -> Reply | LeaseholdError:
             try:
@@ -492,9 +505,9 @@ class Transport:
         cluster_id = reply.body.get("clusterId")
         if cluster_id is not None:
             with lock():
-                self._cluster_id = self._cluster_id or cluster_id
-            if cluster_id != self._cluster_id:
-                detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {self._cluster_id}"
+                self.cluster_id = self.cluster_id or cluster_id
+            if cluster_id != self.cluster_id:
+                detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {self.cluster_id}"
                 raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
         return reply
 
@@ -515,7 +528,7 @@ class Transport:
             "Authorization": credential and f"Bearer {credential}",
             "Leasehold-Client": self._name,
             # Another cluster may have issued the same fencing token to someone else.
-            "Leasehold-Cluster-Id": self._cluster_id,
+            "Leasehold-Cluster-Id": self.cluster_id,
             "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
             "Leasehold-Remaining-Ms": max(1, min(10_000, int((until - time.monotonic()) * 1000))),
             **call.headers,

@@ -14,7 +14,6 @@ import math
 import os
 import threading
 import time
-import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Literal, NoReturn, TypedDict
@@ -22,6 +21,7 @@ from typing import Literal, NoReturn, TypedDict
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import Duration, check_name, check_seconds, log, path_of
 from ._runtime import call_on_loop, lock, run
+from ._sequences import RequestId
 from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Call, Reply, Transport, jitter
 from ._watch import Watch, Work, check_renew_for
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
@@ -224,7 +224,9 @@ class Acquisition:
         self.renew_for: float | None = None
         if self.request.renew_for is not None:
             if not block:
-                raise InvalidArgumentError("renew_for needs a block: pass it to lease() or lead(), or use lease.renew_for()")
+                raise InvalidArgumentError(
+                    "renew_for needs a block: pass it to lease() or lead(), or use lease.renew_for()"
+                )
             self.renew_for = check_renew_for(self.request.renew_for)
 
     async def acquire(self) -> Grant:
@@ -241,18 +243,24 @@ class Acquisition:
         wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
         await transport.flush(limit=8)
         while True:
-            key = {"Idempotency-Key": uuid.uuid4().hex}
-            cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
+            request_id = RequestId(transport.sequences, transport.cluster_id)
+            headers = request_id.headers
+            cancel = Call("POST", f"{path}/cancel", None, headers, persistent=True, on_success=request_id.acknowledge)
             # A wait that is too long for one request has no limit at the cluster, and is canceled when it ends.
             forever = wait_end - time.monotonic() > WAIT_MAX or None
-            call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(key), _GRANT)
+            call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT)
             try:
-                self._grant = await _acquire_once(transport, request, call, wait_end)
+                self._grant = await _acquire_once(transport, request, call, request_id, wait_end)
+                request_id.acknowledge()  # From here on, `abandon` releases the grant by its token.
                 return self._grant
             except BaseException as error:
+                if not call.maybe_executed:
+                    request_id.acknowledge()
                 # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
-                if call.maybe_executed and pid == os.getpid() and not isinstance(error, GeneratorExit):
+                elif pid == os.getpid() and not isinstance(error, GeneratorExit):
                     await transport.clean_up(cancel)
+                if request_id.was_refused(error):
+                    continue
                 # After a missed offer, or if the cluster has dropped the request, queue again for the rest of the wait.
                 again = isinstance(error, LeaseholdError) and (error.retryable or error.code in ("LEASE_LOST", "STALE"))
                 if not again or time.monotonic() >= wait_end:
@@ -266,7 +274,9 @@ class Acquisition:
             await self._grant.finish(report_loss=False)
 
 
-async def _acquire_once(transport: Transport, request: Request, call: Call, wait_end: float) -> Grant:
+async def _acquire_once(
+    transport: Transport, request: Request, call: Call, request_id: RequestId, wait_end: float
+) -> Grant:
     name, call.logged = request.name, time.monotonic() >= wait_end
     if call.logged:
         reply = await transport.send(call)
@@ -276,6 +286,7 @@ async def _acquire_once(transport: Transport, request: Request, call: Call, wait
         # A member before 0.4.0 rejects the field. Under the same key, the request keeps its place for an hour.
         if reply.code == "INVALID_ARGUMENT" and call.body and call.body.pop("waitForever"):
             reply = await transport.wait(call, wait_end, target)
+    request_id.learn(reply, transport.cluster_id)
     if reply.code == "STILL_WAITING":  # The cluster's deadline is later if its time stood still.
         raise LeaseHeldError(f"lease {name} was not granted within the wait")
     if reply.code == "LEASE_HELD":

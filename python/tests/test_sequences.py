@@ -1,0 +1,211 @@
+"""Acquires that acknowledge earlier ones: which identity each request has, and that none is used twice."""
+
+import asyncio
+import contextlib
+import os
+import re
+import signal
+import time
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from support import GRANT, HANG, Case, Member, Stub, forward, problem, response, secure_member, shared_member, until
+
+from leasehold import AsyncClient, Client
+
+FORMAT_6 = "Leasehold-Format: 6\r\n"
+
+
+def identities(stub, start=b"PUT"):
+    """For each such request, its sequence's (ID, number), or "key"."""
+    found = []
+    for request in stub.requests:
+        if re.match(start, request):
+            sequence = re.search(rb"Leasehold-Sequence: ([\w-]{16,64}):(\d+):\2\r", request)
+            assert bool(sequence) != (b"Idempotency-Key" in request), request
+            found.append((sequence[1], int(sequence[2])) if sequence else "key")
+    return found
+
+
+def numbers(stub, start=b"PUT"):
+    return [one if one == "key" else one[1] for one in identities(stub, start)]
+
+
+class SequenceTest(Case):
+    def setUp(self):
+        super().setUp()
+        self.member = shared_member()
+        self.proxy = Stub(self, lambda request: forward(self.member, request))
+        self.client = self.connect(self.proxy.url)
+
+    def lock(self, client=None, name="", **options):
+        with (client or self.client).lease(self.name + name, ttl=600, **options) as lease:
+            return lease.token
+
+    def test_one_sequence_serves_grants_refusals_canceled_waits_and_new_clients(self):
+        with self.client.lease(self.name, ttl=600):
+            self.fails("LEASE_HELD", self.lock)
+
+            async def give_up():
+                async with AsyncClient(self.proxy.url, timeout=HANG) as client:
+                    waiter = asyncio.create_task(client.acquire(self.name, wait=600))
+                    await asyncio.to_thread(until, lambda: self.member.waiters(self.name))
+                    waiter.cancel()
+                    await asyncio.wait([waiter])
+
+            asyncio.run(give_up())
+            self.assertEqual(self.member.waiters(self.name), 0)
+        for _ in range(2):
+            with Client(self.proxy.url, timeout=HANG) as client:
+                self.lock(client)
+        self.assertEqual(list(dict.fromkeys(numbers(self.proxy))), ["key", 1, 2, 3, 4])
+        self.assertEqual(len({one[0] for one in identities(self.proxy)[1:]}), 1)
+        self.assertEqual(numbers(self.proxy, rb"POST \S+/cancel"), [2])
+
+    def test_a_long_wait_has_its_own_sequence_and_keeps_its_place(self):
+        with ThreadPoolExecutor() as threads:
+            with self.client.lease(self.name, ttl=600):
+                waiter = threads.submit(self.lock, wait=float("inf"))
+                until(lambda: self.member.waiters(self.name))
+                for _ in range(3):
+                    self.lock(name="-other")
+                self.assertEqual(self.member.waiters(self.name), 1)
+            waiter.result()
+        [waiting] = set(identities(self.proxy, rb"PUT \S+/\w+ ")[1:])
+        self.assertEqual(numbers(self.proxy, rb"PUT \S+-other "), [1, 2, 3])
+        self.assertNotEqual(waiting[0], identities(self.proxy, rb"PUT \S+-other ")[0][0])
+
+    def test_an_acquire_stays_unanswered_until_its_cancel_succeeds(self):
+        def lose_grant_and_cancel(request):
+            if request.startswith(b"PUT"):
+                forward(self.member, request)
+                return problem(500, "INTERNAL")
+            return problem(503, "OVERLOADED", retryAfterMs=600_000)
+
+        self.lock()
+        self.proxy.handle = lose_grant_and_cancel
+        self.fails("INTERNAL", self.lock)
+        self.proxy.handle = lambda one: (lose_grant_and_cancel if b"/cancel" in one else working)(one)
+
+        def working(request):
+            return forward(self.member, request)
+
+        for _ in range(2):
+            self.lock(name="-other")
+        self.assertIn("token", self.member.lease(self.name))
+        self.proxy.handle = working
+        self.client.close()
+        self.assertNotIn("token", self.member.lease(self.name))
+        self.assertEqual(numbers(self.proxy), ["key", 1, 1, 2])
+
+    def test_a_proxy_that_repeats_every_request_now_and_later_causes_no_second_grant(self):
+        def repeat(request):
+            for earlier in self.proxy.requests[-8:]:
+                forward(self.member, earlier)
+            return forward(self.member, request)
+
+        self.proxy.handle = repeat
+        for _ in range(6):
+            with self.client.lease(self.name, ttl=600, slots=2):
+                self.assertEqual(len(self.client.get(self.name).holders), 1)
+        self.assertIsNone(self.client.get(self.name))
+        self.assertEqual(numbers(self.proxy), ["key", 1, 2, 3, 4, 5])
+
+    def test_forked_children_never_continue_a_sequence_of_their_parent(self):
+        def fork():
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore", DeprecationWarning)
+                if pid := os.fork():
+                    return pid
+            try:
+                signal.alarm(HANG)
+                for _ in range(2):
+                    self.client.acquire(self.name, ttl=600, slots=9, holder="same")
+                os._exit(0)
+            finally:
+                os._exit(1)
+
+        for _ in range(2):
+            self.lock()
+        self.assertEqual([os.waitpid(fork(), 0)[1] for _ in range(2)], [0, 0])
+        self.assertEqual(len(self.client.get(self.name).holders), 4)
+        self.assertEqual(numbers(self.proxy), ["key", 1] * 3)
+        self.assertEqual(len(set(identities(self.proxy))), 4)
+
+    def test_a_sequence_is_dropped_after_a_long_pause_as_when_a_snapshot_is_restored(self):
+        for _ in range(2):
+            self.lock()
+        now = time.time
+        with mock.patch("time.time", lambda: now() + 61):
+            self.lock()
+        self.assertEqual(numbers(self.proxy), ["key", 1, 1])
+
+    def test_a_retry_keeps_its_key_although_the_format_became_known_meanwhile(self):
+        def learn_meanwhile(request):
+            self.proxy.handle = lambda request: forward(self.member, request)
+            forward(self.member, request)
+            self.lock(name="-other")
+
+        self.proxy.handle = learn_meanwhile
+        self.lock()
+        self.lock()
+        self.assertEqual(numbers(self.proxy), ["key", "key", "key", 1])
+
+    def test_a_credential_of_another_principal_continues_the_sequence(self):
+        member, files, admin = secure_member()
+        member.api("PUT", f"/v1/access/roles/{self.name}", rules=[{"verbs": ["lease:hold"], "prefix": ""}])
+        other = member.api("POST", "/v1/access/keys", principal=self.name, roles=[self.name])["key"]
+        path = files / f"{self.name}.key"
+        path.write_text(admin)
+        client, tokens = self.connect(member.url, ca=files / "ca.crt", credential_file=path), []
+        for credential in (admin, admin, other, admin, other):
+            path.write_text(credential)
+            client._transport._secrets.load()
+            tokens.append(self.lock(client))
+        self.assertEqual(tokens, sorted(set(tokens)))
+        self.assertGreaterEqual(client._transport.sequences.idle[-1][1], 5)
+
+    def test_a_refused_sequence_is_replaced_by_a_key(self):
+        for refusal in (
+            problem(409, "UPGRADE_PENDING", detail="Leasehold-Sequence: needs format 6"),
+            problem(400, "INVALID_ARGUMENT", detail="Leasehold-Poll-Ms: also send an Idempotency-Key"),
+        ):
+            stub = Stub(self, lambda one, no=refusal: no if b"-Sequence" in one else response(200, GRANT, FORMAT_6))
+            client = self.connect(stub.url)
+            self.assertEqual([client.acquire("a").token for _ in range(2)], [7, 7])
+            self.assertEqual(numbers(stub), ["key", 1, "key"])
+
+    def test_an_older_cluster_at_the_same_address_gets_keys_until_its_upgrade_under_load(self):
+        for _ in range(2):
+            self.lock()
+        self.member = Member("--hold-format", "5")
+        self.addCleanup(lambda: self.member.kill())
+        self.member.ready()
+        self.proxy.requests.clear()
+        client = self.connect(self.proxy.url)
+        for _ in range(2):
+            self.lock(client)
+        self.assertEqual(numbers(self.proxy), [2, "key", "key"])  # The first got WRONG_CLUSTER.
+
+        def contend():
+            while not stop:
+                with client.lease(self.name, ttl=600, wait=HANG) as lease:
+                    tokens.extend([lease.token, lease.token])
+
+        def handle(request):
+            with contextlib.suppress(OSError):
+                return forward(self.member, request) or None
+
+        stop, tokens, self.proxy.handle = False, [], handle
+        with ThreadPoolExecutor() as threads:
+            loops = [threads.submit(contend) for _ in range(4)]
+            try:
+                until(lambda: len(tokens) > 20)
+                self.member.restart()
+                until(lambda: sum(one != "key" for one in numbers(self.proxy)) > 20 or any(o.done() for o in loops))
+            finally:
+                stop = True
+        self.assertEqual([loop.result() for loop in loops], [None] * 4)
+        self.assertEqual((tokens, len(set(tokens)) * 2), (sorted(tokens), len(tokens)))
+        self.assertIsNone(client.get(self.name))
