@@ -3,7 +3,6 @@
  */
 import { LIMITS, OFFER, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import { createIntake } from '@leasehold/server/intake'
 import { DEFAULT_LOAD_SHEDDING } from '#server/http/request/load-shedding-headers.js'
 import { RequestDispatcher } from '#server/intake/index.js'
 import t from '#tap'
@@ -162,8 +161,8 @@ t.test('offers are not extended while format 4 is held', async (t) => {
 
 t.test('a slow etcd is not mistaken for overload', async (t) => {
   const cluster = await onModel(t, 2)
-  const { replica, clock, telemetry } = cluster.followers[0]
-  const intake = createIntake({ replica, clock, random: cluster.random, telemetry })
+  await cluster.serve()
+  const { intake } = cluster.followers[0].services
   const rejections: unknown[] = []
   const sink = {
     answer: (_id: number, _attempt: number, code: number, [detail]: readonly unknown[]) =>

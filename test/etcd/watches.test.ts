@@ -1,7 +1,5 @@
 /** Clients' watches on a member that catches up from a snapshot in etcd. */
 import { chainedFromFields, ERRORS, OP } from '@leasehold/protocol'
-import { createIntake } from '@leasehold/server/intake'
-import { createSessions } from '@leasehold/server/session'
 import t, { type Test } from '#tap'
 import { Peer } from '../support/pair.js'
 import { acquireMany } from './support/cluster.js'
@@ -12,9 +10,8 @@ import { onModel } from './support/model-cluster.js'
 async function watchAcrossSnapshot(t: Test, snapshotEvents: number) {
   const cluster = await onModel(t, 2, { limits: { ...FREQUENT_SNAPSHOTS, snapshotEvents } })
   const [follower] = cluster.followers
-  const { replica, clock, telemetry } = follower
-  const intake = createIntake({ replica, clock, random: cluster.random, telemetry })
-  const peer = new Peer(createSessions({ replica, intake, clock, telemetry, info: { leaderUrl: null } }))
+  await cluster.serve()
+  const peer = new Peer(follower.services.sessions)
   peer.addRequest(OP.watch, 1, ['', null]).sendFrame()
   cluster.etcdClient(follower).outage = 'silent'
   const missed = await acquireMany(cluster.leader, 'missed', 100)

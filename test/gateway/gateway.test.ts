@@ -8,7 +8,6 @@ import { ERRORS, OK, OP } from '@leasehold/protocol'
 import { Gateway, type GatewayOptions, TrustedProxies } from '@leasehold/server/gateway'
 import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
 import { timeoutScaleOf } from '@leasehold/server/log'
-import { createQuotas } from '@leasehold/server/quota'
 import { Credentials, TlsClientPort } from '@leasehold/server/tls'
 import { freePorts } from '#bench/system/ports.js'
 import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
@@ -34,15 +33,14 @@ const SLOW = 'timeoutMs=10000'
 async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
   const telemetry = new RecordingTelemetry()
   const replica = await memoryReplica({ bootstrapped: true, clock: midMonthClock })
-  const shared = { replica, clock: realClock, random: realRandom, telemetry }
-  const quotas = createQuotas(shared)
-  await quotas.load()
-  const served = await serve({ replica, quotas })
+  const served = await serve({ replica })
   let isEnding = false
   const { clock = realClock } = overrides
   // Skips the wait for health checks at the end of a test.
   const after: typeof clock.after = (ms, task) => (isEnding ? realClock.after(0, task) : clock.after(ms, task))
-  const intake = createIntake({ ...shared, quotas, ...overrides, clock: { ...clock, after } })
+  // The gateway gets its own admission control, so that a test can change it and still use the HTTP API.
+  const shared = { replica, random: realRandom, telemetry, quotas: served.services.quotas }
+  const intake = createIntake({ ...shared, ...overrides, clock: { ...clock, after } })
   const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
   const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
   const { port } = await gateway.listen({ host: '127.0.0.1', port: (await freePorts(1))[0]! })
@@ -50,7 +48,6 @@ async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides
     isEnding = true
     await gateway.close()
     intake.close()
-    await quotas.close(0)
     await served.close()
   })
   const api = async (method: string, path: string, body?: object, key?: string) => {

@@ -1,10 +1,10 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { Readable } from 'node:stream'
-import { createHttp } from '@leasehold/server/http'
 import { StorageError } from '@leasehold/server/storage'
 import t from '#tap'
-import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { createApp } from '../support/member.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -14,12 +14,9 @@ t.test('corruption aborts a backup for its client, is logged, and does not block
     yield Buffer.from('LHBACKUP')
     throw new StorageError('DAMAGED', 'A segment of the audit fails its checksum.')
   }
-  const app = await createHttp({
+  const { app } = await createApp({
     replica: new FakeReplica(),
-    clock: realClock,
-    random: realRandom,
     telemetry,
-    info: { version: '0' },
     backup: async () => Readable.from(chunks(), { objectMode: false }),
   })
   t.teardown(() => app.close())
@@ -35,12 +32,8 @@ t.test('corruption aborts a backup for its client, is logged, and does not block
 for (const reader of ['stops reading', 'disconnects before the response begins'] as const) {
   t.test(`a backup ends if its client ${reader}`, async (t) => {
     const stream = new Readable({ read: () => void setImmediate(() => stream.push(Buffer.alloc(1_048_576))) })
-    const app = await createHttp({
+    const { app } = await createApp({
       replica: new FakeReplica(),
-      clock: realClock,
-      random: realRandom,
-      telemetry: new RecordingTelemetry(),
-      info: { version: '0' },
       limits: { backupStallMs: reader === 'stops reading' ? 50 : 600_000 },
       backup: async () => {
         if (reader === 'stops reading') return stream

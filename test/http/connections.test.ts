@@ -1,17 +1,17 @@
 /** At the connection limit, health probes are still served and other requests get a clear error. */
+
 import { connect, type Socket } from 'node:net'
-import { createHttp } from '@leasehold/server/http'
 import t, { type Test } from '#tap'
+import { createApp } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
-import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { until, waitFor } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 async function startAtLimit(t: Test) {
   const telemetry = new RecordingTelemetry()
-  const shared = { replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry }
   const limits = { connectionsMax: 2, connectionsOverMax: 3, drainMs: 100, graceMs: 50 }
-  const app = await createHttp({ ...shared, info: { version: '0' }, limits })
+  const { app } = await createApp({ replica: new FakeReplica(), telemetry, limits })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   t.teardown(() => app.close())
   const sessions = await Promise.all([1, 2].map((n) => RawSession.connect(url, 'billing', `${n}`.repeat(32))))

@@ -1,8 +1,5 @@
 import { OP, type Op, RequestFrameWriter } from '@leasehold/protocol'
-import { createIntake } from '@leasehold/server/intake'
-import { createPublisher } from '@leasehold/server/publish'
-import { createQuotas } from '@leasehold/server/quota'
-import { createSessions } from '@leasehold/server/session'
+import { createServices } from '@leasehold/server/services'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { memoryReplica, serve } from '../support/member.js'
@@ -55,14 +52,11 @@ t.test('any HTTP request gets a well-formed response and no internal error', asy
 async function startSessions() {
   const telemetry = new RecordingTelemetry()
   const replica = await memoryReplica({ telemetry })
-  const quotas = createQuotas({ replica, clock: realClock, random: realRandom, telemetry })
-  const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry, quotas })
-  const publisher = createPublisher({ replica, clock: realClock, telemetry })
-  const all = createSessions({ replica, intake, clock: realClock, telemetry, publisher, info: { leaderUrl: null } })
+  const services = createServices({ replica, clock: realClock, random: realRandom, telemetry })
+  await services.load()
+  const { sessions: all, intake } = services
   const close = async () => {
-    all.close()
-    publisher.close()
-    intake.close()
+    await services.close()
     await replica.close()
   }
   return { all, intake, telemetry, close }

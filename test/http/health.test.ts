@@ -1,8 +1,8 @@
 /** `/readyz` names the cause of every 503, and health probes work under any `Host`. */
-import { createHttp } from '@leasehold/server/http'
+
 import type { MemberStatus, Replica } from '@leasehold/server/replica'
 import t, { type Test } from '#tap'
-import { RecordingTelemetry, realRandom } from '../support/real.js'
+import { createApp } from '../support/member.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -27,8 +27,7 @@ class UnreadyReplica extends FakeReplica {
 
 async function start(t: Test) {
   const replica = new UnreadyReplica()
-  const deps = { clock: new VirtualClock(), random: realRandom, telemetry: new RecordingTelemetry() }
-  const app = await createHttp({ ...deps, replica, info: { version: '0' } })
+  const { app } = await createApp({ replica, clock: new VirtualClock() })
   t.teardown(() => app.close())
   return { app, replica }
 }

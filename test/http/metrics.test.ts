@@ -1,11 +1,12 @@
 /** Checks the series that alert rules depend on: initial zeros, live voters, leader changes, process and pools. */
+
 import { checkPoolSpec, LIMITS, logIndex, type PoolView } from '@leasehold/protocol'
-import { createHttp, ServerTelemetry } from '@leasehold/server/http'
+import { ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
 import { poolMetrics } from '#server/http/observability/pool-metrics.js'
 import t from '#tap'
-import { realRandom } from '../support/real.js'
+import { createApp } from '../support/member.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -36,8 +37,7 @@ const pool = (name: string, over: Partial<PoolView> = {}): PoolView => ({
 t.test('/metrics', async (t) => {
   const telemetry = new ServerTelemetry(pino({ enabled: false }))
   const replica = new ClusterReplica()
-  const deps = { clock: new VirtualClock(), random: realRandom, telemetry, metrics: telemetry }
-  const app = await createHttp({ ...deps, replica, info: { version: '0' } })
+  const { app } = await createApp({ replica, clock: new VirtualClock(), telemetry, metrics: telemetry })
   t.teardown(() => app.close())
   const scrape = async (): Promise<Map<string, number>> => {
     const lines = (await app.inject('/metrics')).body.split('\n').filter((line) => /^\w/.test(line))

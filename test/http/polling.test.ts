@@ -1,12 +1,11 @@
 /** Tests Leasehold-Poll-Ms and Leasehold-Cluster-Id on three in-memory members, in simulated time. */
+
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
-import { createHttp } from '@leasehold/server/http'
-import { silent } from '@leasehold/server/ports'
 import type { FastifyRequest } from 'fastify'
 import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
-import { seeded } from '../support/random.js'
+import { httpOf } from '../support/member.js'
 
 const STILL_WAITING = { status: 409, code: 'STILL_WAITING', retryable: true }
 
@@ -18,12 +17,9 @@ subscribe('tracing:fastify.request.handler:start', (message) => {
 
 // The tests share one cluster. Members 0 and 1 are followers; 2 is the leader.
 const cluster = await startCluster(3)
+await cluster.serve()
 const members = [...cluster.followers, cluster.leader]
-const apps = await Promise.all(
-  members.map(({ replica, clock }, at) =>
-    createHttp({ replica, clock, random: seeded(at + 1), telemetry: silent, info: { version: '0' } }),
-  ),
-)
+const apps = await Promise.all(members.map((member) => httpOf(member)))
 t.teardown(() => cluster.until(Promise.all(apps.map((app) => app.close()))))
 let leases = 0
 

@@ -2,14 +2,15 @@
  * Every request is counted once when it is received and once when it finishes, however it ends. Covers sessions and
  * HTTP over real connections, with a replica whose replies the test controls.
  */
+
 import { connect } from 'node:net'
 import { ERRORS, encodeCursor, OFFERED, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
-import { createHttp } from '@leasehold/server/http'
-import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
+import type { IntakeLimits } from '@leasehold/server/intake'
 import { DISK_LOW } from '@leasehold/server/replica'
 import t, { type Test } from '#tap'
+import { createApp } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
-import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -19,14 +20,13 @@ const OVERLOADED = ERRORS.OVERLOADED.wire
 async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   const replica = new FakeReplica()
   const telemetry = new RecordingTelemetry()
-  const shared = { replica, clock: realClock, random: realRandom, telemetry }
-  const intake = createIntake({ ...shared, limits })
-  const app = await createHttp({
-    ...shared,
-    intake,
-    info: { version: '0' },
+  const { app, services } = await createApp({
+    replica,
+    telemetry,
+    intakeLimits: limits,
     limits: { drainMs: 100, graceMs: 50 },
   })
+  const { intake } = services
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   t.teardown(() => app.close())
   const { requests, rejections: refusals } = telemetry

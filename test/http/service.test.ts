@@ -1,28 +1,19 @@
 import { connect } from 'node:net'
 import { ERRORS, OK, OP } from '@leasehold/protocol'
-import { createHttp, ServerTelemetry } from '@leasehold/server/http'
-import { createIntake } from '@leasehold/server/intake'
+import { ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
 import t, { type Test } from '#tap'
-import { serve } from '../support/member.js'
+import { createApp, serve } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
-import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 t.test("/healthz always succeeds, while /readyz reflects the replica's state and shutdown", async (t) => {
   const replica = new FakeReplica()
-  const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry: new RecordingTelemetry() })
-  const app = await createHttp({
-    replica,
-    intake,
-    clock: realClock,
-    random: realRandom,
-    telemetry: new RecordingTelemetry(),
-    info: { version: '0' },
-  })
+  const { app, services } = await createApp({ replica })
+  const { intake } = services
   t.teardown(() => app.close())
   const statuses = async () => [
     (await app.inject('/healthz')).statusCode,
@@ -73,14 +64,7 @@ async function startWithTelemetry(t: Test) {
   const telemetry = new ServerTelemetry(pino({ base: null }, { write: (line: string) => lines.push(line) }))
   const replica = new FakeReplica()
   const clock = new VirtualClock()
-  const app = await createHttp({
-    replica,
-    clock,
-    random: realRandom,
-    telemetry,
-    metrics: telemetry,
-    info: { version: '0' },
-  })
+  const { app } = await createApp({ replica, clock, telemetry, metrics: telemetry, info: { version: '0' } })
   t.teardown(() => app.close())
   const events = () => lines.map((line) => JSON.parse(line) as Record<string, unknown>)
   return { app, replica, clock, telemetry, events }

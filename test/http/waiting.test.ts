@@ -1,9 +1,7 @@
 import { ERRORS, OFFERED, OK, OP, QUEUED, type RequestToken, waiterId } from '@leasehold/protocol'
-import { createHttp } from '@leasehold/server/http'
-import { createIntake } from '@leasehold/server/intake'
 import t, { type Test } from '#tap'
-import { memoryReplica, type Served, serve } from '../support/member.js'
-import { RecordingTelemetry, realRandom } from '../support/real.js'
+import { createApp, memoryReplica, type Served, serve } from '../support/member.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
@@ -124,8 +122,8 @@ async function startScripted(t: Test, limits = {}) {
   replica.respond = () => null
   const clock = new VirtualClock()
   const telemetry = new RecordingTelemetry()
-  const intake = createIntake({ replica, clock, random: realRandom, telemetry, limits })
-  const app = await createHttp({ replica, clock, random: realRandom, telemetry, info: { version: '0' }, intake })
+  const { app, services } = await createApp({ replica, clock, telemetry, intakeLimits: limits })
+  const { intake } = services
   t.teardown(() => app.close())
   const send = (payload: object, headers = {}) =>
     app.inject({ method: 'PUT', url: '/v1/leases/a', payload: { holder: 'h', ...payload }, headers })

@@ -2,11 +2,8 @@
 import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
 import { EXCEEDED, errorOfWire, FORMATS, OK, OP, TAKE, TAKEN } from '@leasehold/protocol'
-import { AuthContext, createIntake, type Intake } from '@leasehold/server/intake'
-import { silent } from '@leasehold/server/ports'
-import { createPublisher } from '@leasehold/server/publish'
-import { createQuotas, sumRows, type TakeCounts } from '@leasehold/server/quota'
-import { createSessions, type Sessions } from '@leasehold/server/session'
+import { AuthContext, type Intake } from '@leasehold/server/intake'
+import { sumRows, type TakeCounts } from '@leasehold/server/quota'
 import type { Test } from 'tap'
 import { PendingRequests } from '#server/http/dispatch/pending-requests.js'
 import { HTTP_LIMITS } from '#server/http/limits.js'
@@ -65,15 +62,14 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
   /** How often clients have read their clocks: a measure of their work. */
   clockReads = 0
   readonly #network: TestNetwork
-  readonly #sessions: readonly Sessions[]
-  readonly #intakes: Intake[] = []
   readonly #http: PendingRequests[] = []
   readonly #specs = new Map<string, QuotaWish>()
   #admitted: Admitted[] = []
   #clients = 0
   #httpTakes = 0
 
-  constructor(cluster: Members, limits: Partial<Intake['limits']> = {}) {
+  /** The cluster must serve. */
+  constructor(cluster: Members) {
     this.cluster = cluster
     this.#network = new TestNetwork(this.cluster.time, {
       latencyMs: (direction, bytes) => {
@@ -81,19 +77,17 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
         return LATENCY_MS
       },
     })
-    const { random } = this
-    this.#sessions = cluster.members.map(({ replica, clock }) => {
-      const shared = { replica, clock, telemetry: silent }
-      const intake = createIntake({ ...shared, random, limits, quotas: createQuotas({ ...shared, random }) })
-      this.#intakes.push(intake)
-      return createSessions({ ...shared, intake, publisher: createPublisher(shared), info: { leaderUrl: null } })
-    })
     this.admin = this.client()
   }
 
   static async of(members: number, { seed = 1, holdFormat = FORMATS.max, limits = {} } = {}): Promise<Fleet> {
     const hold = holdFormat < FORMATS.max ? { holdFormat } : {}
-    return new Fleet(await startCluster(members, seed, hold, { time: new PromiseTime() }), limits)
+    const cluster = await startCluster(members, seed, hold, { time: new PromiseTime() })
+    return new Fleet(await cluster.serve({ intakeLimits: limits }))
+  }
+
+  get #intakes(): Intake[] {
+    return this.cluster.members.map(({ services }) => services.intake)
   }
 
   get nowMs(): number {
@@ -102,7 +96,8 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
 
   /** Clients connect to the members in turn, unless `member` selects one. */
   client(member = this.#clients): Client {
-    const sessions = this.#sessions[member % this.#sessions.length]!
+    const { members } = this.cluster
+    const { sessions } = members[member % members.length]!.services
     this.#clients++
     const machine = new TestMachine(this.cluster.time)
     const acceptor = { machine: new TestMachine(this.cluster.time), accept: sessions.accept.bind(sessions) }

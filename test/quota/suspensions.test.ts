@@ -16,14 +16,11 @@ import {
   type TakeItem,
   type TakeMode,
 } from '@leasehold/protocol'
-import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
-import { silent } from '@leasehold/server/ports'
-import { createQuotas, type QuotaService } from '@leasehold/server/quota'
+import { RequestDispatcher } from '@leasehold/server/intake'
 import { redactAdmission, redactDenial } from '#server/intake/permissions.js'
 import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'
-import { seeded } from '../support/random.js'
 
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }
 const SLOW = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 2 }] }
@@ -37,13 +34,7 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
   const cluster = await startCluster(3)
   const by = { principal: 'p', request: null }
   for (const [name, spec] of Object.entries(specs)) await cluster.leader.call({ op: OP.quotaSet, ...by, name, spec })
-  const services = new WeakMap<object, QuotaService>()
-  const serviceOf = ({ replica, clock }: MemoryMember) => {
-    if (!services.has(replica))
-      services.set(replica, createQuotas({ replica, clock, random: seeded(1), telemetry: silent }))
-    return services.get(replica)!
-  }
-  for (const member of cluster.members) serviceOf(member)
+  await cluster.serve()
   const deadline = () => cluster.clock.monotonicMs() + 5_000
   const start = (member: MemoryMember, items: readonly TakeItem[], mode: TakeMode = TAKE.all) =>
     new Promise<Reply>((resolve) => {
@@ -51,7 +42,7 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
         reply: (_id: number, _attempt: number, code: number, fields: Reply['fields']) => resolve({ code, fields }),
         flush() {},
       }
-      serviceOf(member).take({ mode, items }, to, 1, 1, deadline())
+      member.services.quotas.take({ mode, items }, to, 1, 1, deadline())
     })
   const take = (...args: Parameters<typeof start>) => cluster.until(start(...args))
   return {
@@ -78,7 +69,7 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
         paused: (_quota: string, pausedMs: number) => void session.pushes.push(pausedMs),
         draw(wanted: number, waitMs = 0) {
           const request = { quota, wanted, least: wanted, allotmentId: 0, spent: 0, returned: 0, waitMs }
-          serviceOf(member).draw(request, session, session, 1, 1, deadline())
+          member.services.quotas.draw(request, session, session, 1, 1, deadline())
         },
       }
       return session
@@ -143,9 +134,7 @@ t.test('clients with tokens are notified of a pause, its extension and its end, 
 
 t.test('only sessions whose revision has the push receive it', async (t) => {
   const { cluster, suspend } = await setup({ q: FAST })
-  const { replica, clock } = cluster.leader
-  const deps = { replica, clock, random: seeded(1), telemetry: silent }
-  const intake = createIntake({ ...deps, quotas: createQuotas(deps) })
+  const { intake } = cluster.leader.services
   const pushes = [FIRST_REVISION, CONTROLS_REVISION].map((revision) => {
     const received: Push[] = []
     const sink = { answer() {}, flush() {}, notify: (push: Push) => void received.push(push) }

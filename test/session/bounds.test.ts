@@ -1,8 +1,9 @@
 /** Every resource that sessions consume is bounded. A rejection names the bound, is retryable, and is counted. */
+
 import { ERRORS, errorOfWire, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
-import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
-import { createPublisher } from '@leasehold/server/publish'
-import { createSessions, type SessionLimits } from '@leasehold/server/session'
+import type { IntakeLimits } from '@leasehold/server/intake'
+import { createServices } from '@leasehold/server/services'
+import type { SessionLimits } from '@leasehold/server/session'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 import t from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
@@ -76,20 +77,15 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
     const clock = new VirtualClock()
     const replica = new FakeReplica()
     const telemetry = new RecordingTelemetry()
-    const shared = { replica, clock, telemetry }
+    const shared = { replica, clock, random: realRandom, telemetry }
     replica.state.poolMap = () => poolMap()
     replica.state.pool = () => ({}) as never
     // Every request stays outstanding.
     replica.readEvents = () => new Promise(() => {})
     replica.respond = () => ({ code: QUEUED, fields: [waiterId(1)] })
-    const intake = createIntake({ ...shared, random: realRandom, limits })
-    const publisher = createPublisher({ ...shared, limits: { watchesMax: 1 } })
-    const sessions = createSessions({ ...shared, intake, publisher, info: { leaderUrl: null }, limits })
-    t.teardown(() => {
-      sessions.close()
-      publisher.close()
-      intake.close()
-    })
+    const settings = { intakeLimits: limits, sessionLimits: limits, publishLimits: { watchesMax: 1 } }
+    const { sessions } = createServices({ ...shared, ...settings })
+    t.teardown(() => sessions.close())
     const [first, second] = ['1', '2'].map((n) => new Peer(sessions, hello({ clientName: n, sessionId: n.repeat(32) })))
     first!.addRequest(op, 1, fields).sendFrame()
     await turns()
@@ -109,8 +105,8 @@ t.test(
   async (t) => {
     const clock = new VirtualClock()
     const shared = { replica: new FakeReplica(), clock, telemetry: new RecordingTelemetry() }
-    const intake = createIntake({ ...shared, random: realRandom })
-    const peer = new Peer(createSessions({ ...shared, intake, info: { leaderUrl: null } }))
+    const { intake, sessions } = createServices({ ...shared, random: realRandom })
+    const peer = new Peer(sessions)
     const writes = async () => {
       peer.frames.length = 0
       for (const id of [1, 2, 3]) peer.addRequest(OP.acquire, id, acquire, { remainingMs: 0 }).sendFrame()
@@ -140,8 +136,7 @@ t.test(
 t.test('a stalled member resumes flooding sessions round-robin, and does not pause the others', async (t) => {
   const clock = new VirtualClock()
   const shared = { replica: new FakeReplica(), clock, telemetry: new RecordingTelemetry() }
-  const intake = createIntake({ ...shared, random: realRandom })
-  const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
+  const { intake, sessions } = createServices({ ...shared, random: realRandom })
   const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))
   intake.limiter.limit = 0
   intake.limiter.noteArrival(clock.monotonicMs())

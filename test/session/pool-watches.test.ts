@@ -1,7 +1,5 @@
 import { ERRORS, FRAME_KIND, OK, OP, openFrame, ProtocolError } from '@leasehold/protocol'
-import { createIntake } from '@leasehold/server/intake'
-import { createPublisher } from '@leasehold/server/publish'
-import { createSessions } from '@leasehold/server/session'
+import { createServices } from '@leasehold/server/services'
 import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { Peer } from '../support/pair.js'
@@ -17,18 +15,11 @@ function setup(t: Test) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new RecordingTelemetry()
-  const shared = { replica, clock, telemetry }
   const exists = { pool: true }
   replica.state.poolMap = () => (exists.pool ? poolMap() : null)
   replica.state.pool = () => (exists.pool ? ({} as never) : null)
-  const intake = createIntake({ ...shared, random: realRandom })
-  const publisher = createPublisher(shared)
-  const sessions = createSessions({ ...shared, intake, publisher, info: { leaderUrl: null } })
-  t.teardown(() => {
-    sessions.close()
-    publisher.close()
-    intake.close()
-  })
+  const { intake, sessions } = createServices({ replica, clock, random: realRandom, telemetry })
+  t.teardown(() => sessions.close())
   return { clock, replica, exists, intake, telemetry, peer: new Peer(sessions) }
 }
 

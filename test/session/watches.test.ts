@@ -1,6 +1,7 @@
 import { chainedFromFields, ERRORS, OK, OP, ProtocolError } from '@leasehold/protocol'
-import { AuthContext, createIntake } from '@leasehold/server/intake'
-import { createSessions, type SessionLimits } from '@leasehold/server/session'
+import { AuthContext } from '@leasehold/server/intake'
+import { createServices } from '@leasehold/server/services'
+import type { SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { event } from '../support/event.js'
@@ -19,12 +20,8 @@ function setup(t: Test, limits: Partial<SessionLimits> = {}) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new RecordingTelemetry()
-  const intake = createIntake({ replica, clock, random: realRandom, telemetry })
-  const sessions = createSessions({ replica, intake, clock, telemetry, info: { leaderUrl: null }, limits })
-  t.teardown(() => {
-    sessions.close()
-    intake.close()
-  })
+  const { sessions } = createServices({ replica, clock, random: realRandom, telemetry, sessionLimits: limits })
+  t.teardown(() => sessions.close())
   return { replica, sessions, peer: new Peer(sessions) }
 }
 

@@ -1,11 +1,14 @@
-/** An in-memory member: the real state machine, log, store and replica, optionally served over HTTP. */
-import { createHttp, type HttpOptions } from '@leasehold/server/http'
+/** An in-memory member: the real state machine, log, store, replica and services, optionally served over HTTP. */
+import { type App, createHttp, type HttpOptions } from '@leasehold/server/http'
+import { createIntake } from '@leasehold/server/intake'
 import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Clock, Telemetry } from '@leasehold/server/ports'
+import type { QuotaService } from '@leasehold/server/quota'
 import type { Replica } from '@leasehold/server/replica'
+import { createServices, type Services, type ServicesSettings } from '@leasehold/server/services'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
-import { assembleReplica } from './memory-member.js'
+import { assembleReplica, type MemoryMember } from './memory-member.js'
 import { RecordingTelemetry, realClock, realRandom } from './real.js'
 
 export interface ReplicaSetup {
@@ -32,9 +35,37 @@ export async function memoryReplica({ machine, bootstrapped, ...settings }: Repl
   return replica
 }
 
+export interface AppSetup extends ServicesSettings, Partial<Omit<HttpOptions, 'intake' | 'publisher' | 'quotas'>> {
+  /** A scripted quota service, which answers instead of the real one. */
+  readonly quotas?: QuotaService
+}
+
+const INFO = { version: '0.0.0' }
+
+/** Creates the services and the HTTP API on a replica, which may be a fake. By default they run in real time. */
+export async function createApp({
+  quotas,
+  ...setup
+}: AppSetup & { replica: Replica }): Promise<{ app: App; services: Services }> {
+  const options = { clock: realClock, random: realRandom, telemetry: new RecordingTelemetry(), info: INFO, ...setup }
+  const { limits: _, ...shared } = options
+  const services = createServices(shared)
+  await services.load()
+  const intake = quotas === undefined ? services.intake : createIntake({ ...shared, quotas })
+  return { app: await createHttp({ ...options, intake, publisher: services.publisher }), services }
+}
+
+/** Creates the HTTP API of a member of a `MemoryCluster` that serves. */
+export function httpOf(member: MemoryMember, more: Partial<HttpOptions> = {}): Promise<App> {
+  const { ports, replica, telemetry, services } = member
+  const { intake, publisher } = services
+  return createHttp({ ...ports, replica, telemetry, intake, publisher, info: INFO, ...more })
+}
+
 export interface Served {
-  readonly app: Awaited<ReturnType<typeof createHttp>>
+  readonly app: App
   readonly replica: Replica
+  readonly services: Services
   readonly telemetry: RecordingTelemetry
   readonly url: string
   readonly port: number
@@ -42,31 +73,22 @@ export interface Served {
 }
 
 /** Listens on a free port of 127.0.0.1. Uses an in-memory replica unless one is given. */
-export async function serve(
-  setup: Partial<
-    Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers' | 'askPeers' | 'loadConsole' | 'info'>
-  > = {},
-): Promise<Served> {
+export async function serve(setup: Omit<AppSetup, 'telemetry'> = {}): Promise<Served> {
   const telemetry = new RecordingTelemetry()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
-  const app = await createHttp({
-    ...setup,
-    replica,
-    clock: realClock,
-    random: realRandom,
-    telemetry,
-    info: setup.info ?? { version: '0.0.0' },
-    limits: { drainMs: 500, graceMs: 100, ...setup.limits },
-  })
+  const limits = { drainMs: 500, graceMs: 100, ...setup.limits }
+  const { app, services } = await createApp({ ...setup, replica, telemetry, limits })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   return {
     app,
     replica,
+    services,
     telemetry,
     url,
     port: Number(new URL(url).port),
     async close() {
       await app.close()
+      await services.close()
       await replica.close()
     },
   }

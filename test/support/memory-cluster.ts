@@ -53,6 +53,8 @@ export class MemoryCluster<Network extends PeerNetwork = VirtualNetwork, Member 
   readonly members: Member[] = []
   /** `advance` and `until` throw the first of these, until a test removes it. */
   readonly fatals: Error[] = []
+  /** The settings of the members' services, or null if they run none. */
+  serving: ServicesSettings | null
   readonly #clients: Client[] = []
 
   constructor(
@@ -60,6 +62,7 @@ export class MemoryCluster<Network extends PeerNetwork = VirtualNetwork, Member 
     createNetwork: (cluster: { time: TestTime; clock: TestMachine; random: Random }) => Network,
   ) {
     this.options = options
+    this.serving = options.serve ? (options.services ?? {}) : null
     this.time = options.time ?? new TestTime()
     this.clock = new TestMachine(this.time)
     this.random = new SeededRandom(options.seed ?? 1)
@@ -91,6 +94,14 @@ export class MemoryCluster<Network extends PeerNetwork = VirtualNetwork, Member 
   async start(count: number): Promise<this> {
     for (let started = 0; started < count; started++) await this.add().start()
     await this.ready()
+    return this
+  }
+
+  /** Makes a cluster that was started without the option `serve` run its services, now and after restarts. */
+  async serve(settings: ServicesSettings = {}): Promise<this> {
+    if (this.serving !== null) throw new Error('the cluster already serves')
+    this.serving = settings
+    for (const member of this.running) await member.serve()
     return this
   }
 

@@ -102,6 +102,7 @@ export class MemoryMember {
   starts = 0
   peer: PeerId
   clock!: TestMachine
+  ports!: ProcessPorts
   machine!: Machine
   store!: Store
   log!: ReplicatedLog
@@ -132,6 +133,14 @@ export class MemoryMember {
   async start(options: Partial<ReplicaOptions> = {}): Promise<void> {
     await this.cluster.time.settle()
     await this.cluster.time.until(this.open(options))
+  }
+
+  /** Starts the services of a running process that has none. See `MemoryCluster.serve`. */
+  async serve(): Promise<void> {
+    const { replica, telemetry } = this
+    const services = createServices({ ...this.ports, ...this.cluster.serving, replica, telemetry })
+    await services.load()
+    this.#accept(services)
   }
 
   /** SIGKILL: unsynced writes are lost, and links break. With `silent`, peers notice only by timeout. */
@@ -185,6 +194,7 @@ export class MemoryMember {
     const random = cluster.options.random?.(this) ?? cluster.random
     const ports = { memberId, address: `${memberId}:1`, disk: this.disk.mount(), clock, random, telemetry, fatal }
     this.clock = clock
+    this.ports = ports
     this.state = 'starting'
     this.starts++
     const engine = cluster.options.engine(ports, this)
@@ -201,17 +211,17 @@ export class MemoryMember {
     }
     this.replica = await assembleReplica({ ...ports, headroom, ...settings, freshMachine }, createLog, version)
     const { replica } = this
-    const services = cluster.options.serve ? createServices({ ...ports, ...cluster.options.services, replica }) : null
+    const services = cluster.serving && createServices({ ...ports, ...cluster.serving, replica })
     await replica.start()
     if (isCurrent()) await services?.load()
     if (!isCurrent()) return
-    if (services !== null) this.#serve(services, ports)
+    if (services !== null) this.#accept(services)
     this.state = 'running'
   }
 
-  #serve(services: Services, ports: ProcessPorts): void {
+  #accept(services: Services): void {
     const { intake, sessions } = services
-    const authenticator = new Authenticator({ ...ports, replica: this.replica })
+    const authenticator = new Authenticator({ ...this.ports, replica: this.replica })
     const accept = (socket: Socket): SocketHandle =>
       sessions.accept(socket, (key, name) => authenticator.identify({ address: 'test', tlsPeer: null }, key, name))
     this.services = services

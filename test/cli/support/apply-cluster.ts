@@ -12,20 +12,17 @@ import {
   VERBS,
   withoutAllowanceDefaults,
 } from '@leasehold/protocol'
-import { createQuotas } from '@leasehold/server/quota'
 import type { Test } from 'tap'
 import fc from '../../support/fast-check.js'
 import { memoryReplica, type ReplicaSetup, serve } from '../../support/member.js'
 import { inProcess, type Outcome, scratch } from '../../support/process.js'
-import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
 import { ignoreStalls } from '../../support/stalls.js'
 
 export async function applyCluster(t: Test, setup: ReplicaSetup = {}) {
   ignoreStalls(t)
   const replica = await memoryReplica({ bootstrapped: true, ...setup })
-  const quotas = createQuotas({ replica, clock: realClock, random: realRandom, telemetry: new RecordingTelemetry() })
-  const served = await serve({ replica, quotas })
-  t.teardown(() => quotas.close(realClock.monotonicMs()).then(() => served.close()))
+  const served = await serve({ replica })
+  t.teardown(() => served.close())
   const folder = scratch(t)
   const env: Record<string, string> = { LEASEHOLD_URL: served.url }
   /** Every request but GET, as `PUT /path`. */

@@ -1,10 +1,9 @@
 import { Deck, OP, type PoolView, type PoolWorker, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
-import { createHttp } from '@leasehold/server/http'
 import type { Clock } from '@leasehold/server/ports'
 import { decode, encode } from '@msgpack/msgpack'
 import t from '#tap'
-import { serve } from '../../support/member.js'
-import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
+import { createApp, serve } from '../../support/member.js'
+import { realClock } from '../../support/real.js'
 import { FakeReplica } from '../support/fake-replica.js'
 import { POOL, poolFixture, WORKER } from '../support/pool-fixture.js'
 import { createApiClient, fetchDocument } from '../support/request.js'
@@ -299,8 +298,7 @@ t.test('the blast radius computation yields the event loop', async (t) => {
       realClock.soon(task)
     },
   }
-  const telemetry = new RecordingTelemetry()
-  const app = await createHttp({ replica, clock, random: realRandom, telemetry, info: { version: '0' } })
+  const { app } = await createApp({ replica, clock })
   t.teardown(() => app.close())
   const { body } = await app.inject('/v1/pools/ingest/blast-radius?workers=w0,w0&sample=60')
   t.match(JSON.parse(body), { lost: ['w0'], tenants: { sample: 60, one: 60 } })

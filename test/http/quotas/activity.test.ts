@@ -1,32 +1,29 @@
 /** Counts of admitted and denied takes over HTTP, on three in-memory members that ask each other. */
-import { type App, type AskPeers, createHttp } from '@leasehold/server/http'
-import { silent } from '@leasehold/server/ports'
-import { createQuotas } from '@leasehold/server/quota'
+
+import type { App, AskPeers } from '@leasehold/server/http'
 import t from '#tap'
 import { startCluster } from '../../replica/support/cluster.js'
-import { seeded } from '../../support/random.js'
+import { httpOf } from '../../support/member.js'
 import { createChecker } from '../support/request.js'
 
 const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000 }] })
 
 const cluster = await startCluster(3)
+await cluster.serve()
 const apps: App[] = []
-const services: ReturnType<typeof createQuotas>[] = []
 /** The index of a member that ignores the question about takes, as 0.3.0 does. */
 let older = -1
 let [delayMs, asking, askingMax] = [0, 0, 0]
-for (const [at, { replica, clock }] of cluster.members.entries()) {
-  const ports = { replica, clock, random: seeded(at + 1), telemetry: silent }
+for (const [at, member] of cluster.members.entries()) {
   const askPeers: AskPeers = async ({ quotas, ...window }) => {
     askingMax = Math.max(askingMax, ++asking)
-    if (delayMs > 0) await new Promise<void>((resolve) => clock.after(delayMs, resolve))
+    if (delayMs > 0) await new Promise<void>((resolve) => member.clock.after(delayMs, resolve))
     asking--
     return apps.flatMap((app, other) =>
       other === at ? [] : [app.activity({ ...window, ...(quotas && other !== older && { quotas }) })],
     )
   }
-  services.push(createQuotas(ports))
-  apps.push(await createHttp({ ...ports, quotas: services[at]!, askPeers, info: { version: '0' } }))
+  apps.push(await httpOf(member, { askPeers }))
 }
 const checkResponse = createChecker((await cluster.until(apps[0]!.inject('/openapi.json'))).json())
 let requests = 0
@@ -226,9 +223,9 @@ t.test('counts survive a change of the leader', async (t) => {
 
 t.test('for 5 minutes after a restart, every read says since when its counts are complete', async (t) => {
   const start = async (at: number, hasRestarted: boolean) => {
-    const { clock } = cluster.members[at]!
+    const { clock, services } = cluster.members[at]!
     await cluster.advance(1_500 - (clock.wallMs() % 1_000))
-    services[at]!.activity.start(clock.monotonicMs(), hasRestarted)
+    services.quotas.activity.start(clock.monotonicMs(), hasRestarted)
     const since = new Date(clock.wallMs() + 500).toISOString()
     await cluster.advance(1_000)
     return since

@@ -1,10 +1,8 @@
 /** Allowances over HTTP, on three in-memory members whose clocks start on January 1, 2026, at 00:00 UTC. */
-import { createHttp } from '@leasehold/server/http'
-import { silent } from '@leasehold/server/ports'
-import { createQuotas } from '@leasehold/server/quota'
+
 import t from '#tap'
 import { startCluster } from '../../replica/support/cluster.js'
-import { seeded } from '../../support/random.js'
+import { httpOf } from '../../support/member.js'
 import { createChecker } from '../support/request.js'
 
 type Method = 'GET' | 'PUT' | 'POST' | 'DELETE'
@@ -14,13 +12,8 @@ const perMonth = (tokens: number) => ({ allowances: [{ tokens, per: 'month' }] }
 const perMinute = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 60_000, burst: tokens }] })
 
 const cluster = await startCluster(3)
-const services = cluster.members.map(({ replica, clock }, at) => {
-  const ports = { replica, clock, random: seeded(at + 1), telemetry: silent }
-  return { ...ports, quotas: createQuotas(ports), info: { version: '0' } }
-})
-const [follower, leader] = await Promise.all(
-  [cluster.followers[0], cluster.leader].map((member) => createHttp(services[cluster.members.indexOf(member)]!)),
-)
+await cluster.serve()
+const [follower, leader] = await Promise.all([httpOf(cluster.followers[0]), httpOf(cluster.leader)])
 const checkResponse = createChecker((await cluster.until(leader!.inject('/openapi.json'))).json())
 let quotas = 0
 

@@ -11,7 +11,7 @@ t.test('past the smallest budget of any member, only new keys are rejected', asy
   await small.stop()
   await small.start({ usageBytesMax: 2_000 })
   await cluster.ready()
-  const q = new Allowances(cluster)
+  const q = await Allowances.on(cluster)
   await q.set({ allowances: ['5/day'] })
   let keys = 0
   while (keys < 100 && (await q.take(1, { key: `k${keys}`, at: q.leader })) === 'took 1') keys++
@@ -26,7 +26,7 @@ t.test('past the smallest budget of any member, only new keys are rejected', asy
 })
 
 t.test('the default is a quarter of the budget for the state', async (t) => {
-  const q = new Allowances(await startCluster(1, 1, { stateBytesMax: 20_000 }))
+  const q = await Allowances.on(await startCluster(1, 1, { stateBytesMax: 20_000 }))
   await q.set({ allowances: ['5/day'] })
   for (let key = 0; key < 100 && (await q.take(1, { key: `k${key}` })) === 'took 1'; key++);
   t.equal(Math.floor(q.cluster.leader.replica.state.usageSize.bytes / 200), 25)

@@ -14,8 +14,7 @@ import {
   TAKEN,
   type TakeRequest,
 } from '@leasehold/protocol'
-import { silent } from '@leasehold/server/ports'
-import { createQuotas } from '@leasehold/server/quota'
+import type { MemberQuotas } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
 import { type Cluster, startCluster } from '../../replica/support/cluster.js'
 import type { MemoryCluster, PeerNetwork } from '../../support/memory-cluster.js'
@@ -65,22 +64,26 @@ const remainders = (limits: readonly LimitState[] = []) =>
 
 export class Allowances<AnyCluster extends MemoryCluster<PeerNetwork> = Cluster> {
   readonly cluster: AnyCluster
-  readonly services: readonly ReturnType<typeof createQuotas>[]
   #requests = 0
 
-  constructor(cluster: AnyCluster) {
+  private constructor(cluster: AnyCluster) {
     this.cluster = cluster
-    const { random } = cluster
-    this.services = cluster.members.map(({ replica, clock }) =>
-      createQuotas({ replica, clock, random, telemetry: silent }),
-    )
+  }
+
+  /** Starts the services of a running cluster. */
+  static async on<AnyCluster extends MemoryCluster<PeerNetwork>>(cluster: AnyCluster): Promise<Allowances<AnyCluster>> {
+    return new Allowances(await cluster.serve())
   }
 
   /** Starts a cluster with the per-key quota `q`. */
   static async of(members: number, spec: object): Promise<Allowances> {
-    const fixture = new Allowances(await startCluster(members))
+    const fixture = await Allowances.on(await startCluster(members))
     await fixture.set(spec)
     return fixture
+  }
+
+  get services(): readonly MemberQuotas[] {
+    return this.cluster.members.map(({ services }) => services.quotas)
   }
 
   get leader(): number {

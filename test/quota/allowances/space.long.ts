@@ -9,7 +9,7 @@ import { Allowances } from './fixture.js'
 const QUOTA_BYTES = 200_000
 
 async function withQuota(cluster: ModelCluster): Promise<Allowances<ModelCluster>> {
-  const q = new Allowances(cluster)
+  const q = await Allowances.on(cluster)
   await q.set({ allowances: ['1000000/month'] })
   return q
 }
@@ -65,7 +65,7 @@ for (const [name, usageBytesMax, withinMs] of [
   ['below the budget', 1_000_000, 185_000],
 ] as const) {
   t.test(`${name}, an idle cluster drops old windows`, async (t) => {
-    const q = new Allowances(await startCluster(1, 1, { usageBytesMax }))
+    const q = await Allowances.on(await startCluster(1, 1, { usageBytesMax }))
     await q.set({ allowances: ['5/minute'] })
     await q.take(1)
     await q.cluster.time.advance(withinMs)

@@ -1,12 +1,11 @@
 /** A member is ready only once it has the per-key buckets, and never waits for them forever. */
-import { type createQuotas, QUOTA_LIMITS } from '@leasehold/server/quota'
+import { type MemberQuotas, QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { FakeCluster, MemoryFiles } from './fixture.js'
 
 const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }
 
-const waits = (cluster: FakeCluster, at: number): boolean =>
-  (cluster.services[at] as ReturnType<typeof createQuotas>).awaitsKeys
+const waits = (cluster: FakeCluster, at: number): boolean => (cluster.services[at] as MemberQuotas).awaitsKeys
 
 /** Advances time until the member is ready, and returns how long that took. */
 function untilReady(cluster: FakeCluster, at: number): number {

@@ -1,7 +1,6 @@
 /** A planned handover passes on a key's usage since the last sync, over links that send consensus messages first. */
 import { OK, OP, QUOTA_DEFAULTS, type Reply, TAKE } from '@leasehold/protocol'
-import { type Channel, type Clock, silent, type Transport } from '@leasehold/server/ports'
-import { createQuotas } from '@leasehold/server/quota'
+import type { Channel, Clock, Transport } from '@leasehold/server/ports'
 import { FrameReader } from '#server/peers/frames.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
 import { LinkOutbox } from '#server/peers/link-outbox.js'
@@ -60,15 +59,17 @@ for (const how of ['shutdown', 'transfer'])
     const { clock, leader: old } = cluster
     const spec = { ...QUOTA_DEFAULTS, perKey: true, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 20 }] }
     await old.call({ op: OP.quotaSet, principal: 'p', request: null, name: 'q', spec })
-    const serviceOf = ({ replica, clock }: MemoryMember) =>
-      createQuotas({ replica, clock, random: seeded(1), telemetry: silent })
-    const services = new Map(cluster.members.map((member) => [member, serviceOf(member)]))
+    await cluster.serve()
     async function admits(member: MemoryMember, key: string, cost: number): Promise<boolean> {
       const code = new Promise<Reply['code']>((resolve) => {
         const to = { reply: (_id: number, _attempt: number, code: number) => resolve(code), flush() {} }
-        services
-          .get(member)!
-          .take({ mode: TAKE.all, items: [{ quota: 'q', key, cost }] }, to, 1, 1, clock.monotonicMs() + 5_000)
+        member.services.quotas.take(
+          { mode: TAKE.all, items: [{ quota: 'q', key, cost }] },
+          to,
+          1,
+          1,
+          clock.monotonicMs() + 5_000,
+        )
       })
       return (await cluster.until(code)) === OK
     }
@@ -77,7 +78,7 @@ for (const how of ['shutdown', 'transfer'])
     t.strictSame([await admits(old, 'empty', 20), await admits(old, 'nearly full', 8)], [true, true])
 
     if (how === 'shutdown') {
-      await services.get(old)!.close(clock.monotonicMs())
+      await old.services.quotas.close(clock.monotonicMs())
       void old.replica.close()
     } else old.replica.transferLeadership(cluster.members.find((member) => member !== old)!.name)
     await cluster.advance(100)

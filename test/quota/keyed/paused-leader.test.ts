@@ -19,7 +19,7 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     t.test(`${engine}: ${kind} that arrive during the pause of a deposed leader get no second burst`, async (t) => {
       const cluster = create()
       t.teardown(() => cluster.close())
-      const q = new Allowances(await cluster.start(3))
+      const q = await Allowances.on(await cluster.start(3))
       await q.set(TWO_A_DAY)
       const [old, at, follower] = [cluster.leader, q.leader, q.follower]
       const takeThree = (at: number) => [1, 2, 3].map(() => q.start(1, { at, ...options }))
@@ -45,7 +45,7 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     t.test(`${engine}: a pause of ${pauseMs} ms, with an election timeout of ${electionTimeoutMs} ms`, async (t) => {
       const cluster = create(electionTimeoutMs)
       t.teardown(() => cluster.close())
-      const q = new Allowances(await cluster.start(3))
+      const q = await Allowances.on(await cluster.start(3))
       await q.set(TWO_A_DAY)
       const [{ leader }, at] = [cluster, q.leader]
       const decided: boolean[] = []
@@ -58,7 +58,7 @@ for (const [engine, create] of Object.entries(ENGINES)) {
   t.test(`${engine}: a leader that survives a pause admits takes again`, async (t) => {
     const cluster = create()
     t.teardown(() => cluster.close())
-    const q = new Allowances(await cluster.start(3))
+    const q = await Allowances.on(await cluster.start(3))
     await q.set(TWO_A_DAY)
     const { leader } = cluster
     const at = q.leader

@@ -112,6 +112,6 @@ for (const seed of [2, 3]) {
     const cluster = await onModel(t, 3)
     const { leader } = cluster
     const fault = seed === 2 ? { members: followersOf(cluster), failover: () => leader.kill() } : { members: [0, 1, 2] }
-    await sweep(t, new Fleet(cluster), { seed, delayMs: 20, ...fault })
+    await sweep(t, new Fleet(await cluster.serve()), { seed, delayMs: 20, ...fault })
   })
 }
