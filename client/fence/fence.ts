@@ -4,7 +4,7 @@
  * share a lease are fenced per slot: see token.ts.
  */
 import { brandError, LeaseholdError, LeaseLostError } from '../errors.js'
-import { checkedGrant, fenceKeys, type TokenLike } from './token.js'
+import { checkedGrant, checkedRaise, fenceKeys, type IntegerLike, type TokenInput } from './token.js'
 
 /** Storage for the highest fencing token of each resource. It must be kept with the resource that it protects. */
 export interface FenceStore {
@@ -29,10 +29,10 @@ export class FencedError extends LeaseLostError {
   /** The highest fencing token that the resource has seen from a holder that excludes this one. */
   readonly highest: number
 
-  constructor(resource: string, token: number, highest: number) {
-    super(resource, token, 'superseded', 'no')
+  constructor(resource: string, token: IntegerLike, highest: IntegerLike) {
+    super(resource, Number(token), 'superseded', 'no')
     this.resource = resource
-    this.highest = highest
+    this.highest = Number(highest)
   }
 }
 
@@ -48,10 +48,11 @@ export interface Fence {
    * either grant is exclusive. A number counts as exclusive, so pass the lease itself if it was acquired with `slots`.
    *
    * @throws {@link FencedError} if the token has been superseded.
-   * @throws `INVALID_ARGUMENT` if the token is not a positive safe integer, or `slot` is not below `slots`.
-   * @throws `INTERNAL` if the store returns something other than an integer.
+   * @throws `INVALID_ARGUMENT` if the token is not a positive safe integer (as a number, a bigint or decimal digits),
+   * or `slot` is not below `slots`.
+   * @throws `INTERNAL` if the store returns something other than the highest token.
    */
-  check(resource: string, token: TokenLike): Promise<void>
+  check(resource: string, token: TokenInput): Promise<void>
 }
 
 /**
@@ -71,29 +72,49 @@ export function createFence(store: FenceStore): Fence {
       const grant = checkedGrant(token)
       const { own, other, anySlot } = fenceKeys(resource, grant)
       // Record before reading, so that of two concurrent checks at least one observes the other.
-      if (anySlot !== null) await store.raise(anySlot, grant.token)
-      const stored = [await store.raise(own, grant.token)]
-      if (store.storedToken !== undefined) stored.push((await store.storedToken(other)) ?? 0)
-      else if (typeof token !== 'number') stored.push(await store.raise(other, LOWEST_TOKEN))
-      const highest = Math.max(...stored.map((value) => checkedStored(resource, value)))
+      if (anySlot !== null) await raise(store, anySlot, grant.token)
+      const stored = [await raise(store, own, grant.token)]
+      if (store.storedToken !== undefined) stored.push(checkedStored(other, (await store.storedToken(other)) ?? 0))
+      else if (typeof token === 'object') stored.push(await raise(store, other, LOWEST_TOKEN))
+      const highest = Math.max(...stored)
       if (grant.token < highest) throw new FencedError(resource, grant.token, highest)
     },
   }
 }
 
+/**
+ * A store that returns less than it was given, such as a count of rows or a token cut to 32 bits, would let every token
+ * pass. One that returns the previous token does fence, and a second call tells them apart.
+ */
+async function raise(store: FenceStore, key: string, token: number): Promise<number> {
+  const first = checkedStored(key, await store.raise(key, token))
+  const highest = first >= token ? first : checkedStored(key, await store.raise(key, token))
+  if (highest < token) throw storeError(key, `${highest} after storing ${token}`)
+  return highest
+}
+
 /** Database drivers return a BIGINT as a number, string or bigint. Anything else would let every token pass. */
-function checkedStored(resource: string, value: unknown): number {
+function checkedStored(key: string, value: unknown): number {
   if (/^-?\d+$/.test(String(value))) return Number(value)
-  const detail = `the fence store returned ${String(value)} for ${resource}: it must return the highest fencing token`
-  throw new LeaseholdError('INTERNAL', detail, { executed: 'no' })
+  throw storeError(key, String(value))
+}
+
+function storeError(key: string, returned: string): LeaseholdError {
+  const detail = `the fence store returned ${returned} for ${key}: it must return the highest fencing token`
+  return new LeaseholdError('INTERNAL', detail, { executed: 'no' })
+}
+
+/** A store of this package. Its `raise` throws `INVALID_ARGUMENT` for an invalid fencing token. */
+export interface BuiltInFenceStore extends FenceStore {
+  raise(resource: string, token: IntegerLike): Promise<number> | number
 }
 
 /** Creates an in-memory store, for tests and for resources that do not outlive the process. */
-export function memoryFenceStore(): FenceStore {
+export function memoryFenceStore(): BuiltInFenceStore {
   const highest = new Map<string, number>()
   return {
     raise(resource, token) {
-      const raised = Math.max(token, highest.get(resource) ?? 0)
+      const raised = Math.max(checkedRaise(token), highest.get(resource) ?? 0)
       highest.set(resource, raised)
       return raised
     },

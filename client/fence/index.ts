@@ -1,6 +1,14 @@
 /** Fencing helpers: let a resource reject writes from a holder whose lease has been superseded. */
 export { type FenceHookOptions, fenceHook, type ReplyLike, type RequestLike } from './fastify.js'
-export { createFence, type Fence, FencedError, type FenceStore, memoryFenceStore } from './fence.js'
+export {
+  type BuiltInFenceStore,
+  createFence,
+  type Fence,
+  FencedError,
+  type FenceStore,
+  memoryFenceStore,
+} from './fence.js'
 export { type LevelFenceStore, type LevelLike, levelFenceStore } from './level.js'
 export { type SqlFence, type SqlFenceOptions, type SqlStatement, type SqlValue, sqlFence } from './sql.js'
-export type { SlotToken, TokenLike } from './token.js'
+export type { SqlDialect } from './sql-condition.js'
+export type { IntegerLike, SlotToken, TokenInput, TokenLike } from './token.js'

@@ -3,8 +3,8 @@
  * Atomicity relies on an in-process queue, which suffices because only one process can open a Level database.
  */
 import { LeaseholdError } from '../errors.js'
-import { FencedError, type FenceStore } from './fence.js'
-import { checkedGrant, fenceKeys, resourceOf, type TokenLike } from './token.js'
+import { type BuiltInFenceStore, FencedError } from './fence.js'
+import { checkedGrant, checkedRaise, fenceKeys, resourceOf, type TokenInput } from './token.js'
 
 /** The part of abstract-level that the store uses. Any sublevel with UTF-8 keys and values satisfies it. */
 export interface LevelLike<Operation> {
@@ -23,7 +23,7 @@ interface Del {
 }
 
 /** A fence store that can also write data atomically with the check. Created by {@link levelFenceStore}. */
-export interface LevelFenceStore<Operation> extends FenceStore {
+export interface LevelFenceStore<Operation> extends BuiltInFenceStore {
   /**
    * Checks the fencing token, then writes it and `operations` in one synced batch. A later holder's write cannot come
    * between the check and the batch. Nothing is written if the check fails.
@@ -32,7 +32,7 @@ export interface LevelFenceStore<Operation> extends FenceStore {
    * @throws `INVALID_ARGUMENT` if the token is not a positive safe integer, or `slot` is not below `slots`.
    * @throws `INTERNAL` if the stored fencing token is corrupt.
    */
-  write(resource: string, token: TokenLike, operations: readonly Operation[]): Promise<void>
+  write(resource: string, token: TokenInput, operations: readonly Operation[]): Promise<void>
 }
 
 /**
@@ -72,8 +72,9 @@ export function levelFenceStore<Operation = Put | Del>(level: LevelLike<Operatio
   }
   const put = (resource: string, token: number): Put => ({ type: 'put', key: resource, value: String(token) })
   return {
-    raise: (resource, token) =>
+    raise: (resource, given) =>
       enqueue(resource, async () => {
+        const token = checkedRaise(given)
         const highest = await readHighest(resource)
         if (token > highest) await level.batch([put(resource, token)], { sync: true })
         return Math.max(token, highest)

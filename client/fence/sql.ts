@@ -5,7 +5,8 @@
 
 import { invalidArgument } from '../errors.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
-import { checkedGrant, type TokenLike } from './token.js'
+import { exactly, isColumn, notFenced, type SqlDialect } from './sql-condition.js'
+import { checkedGrant, type TokenInput } from './token.js'
 
 /** A value that can be bound to a statement parameter. */
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array
@@ -20,10 +21,10 @@ export interface SqlStatement {
 export interface SqlFenceOptions {
   /**
    * The database; `'mysql'` includes MariaDB. Without it, statements are standard SQL, which PostgreSQL and SQLite
-   * accept. Never omit it for MySQL, which reads a standard quoted name as a string.
+   * accept. MySQL rejects them, except for a `predicate()` that names only the default token column.
    */
-  readonly dialect?: 'postgres' | 'mysql' | 'sqlite' | undefined
-  /** Name of the table, without a schema. */
+  readonly dialect?: SqlDialect | undefined
+  /** Name of the table: `jobs`, or with its schema, `billing.jobs`. */
   readonly table: string
   /** The columns that uniquely identify a row. They must be NOT NULL: a NULL key conflicts with no row. */
   readonly key: readonly string[]
@@ -61,19 +62,20 @@ type Bind = (value: SqlValue) => string
  */
 export interface SqlFence {
   /** Builds a fenced UPDATE of the columns in `set`. A soft-deleted row counts as missing. */
-  update(key: Row, set: Row, token: TokenLike): SqlStatement
+  update(key: Row, set: Row, token: TokenInput): SqlStatement
   /**
    * Builds an INSERT that becomes a fenced update if the key exists. It also restores a soft-deleted row. In MySQL, it
    * fails with error 1242 (`ER_SUBQUERY_NO_1_ROW`) if it is fenced, or if another row has one of its unique values.
    */
-  upsert(key: Row, set: Row, token: TokenLike): SqlStatement
+  upsert(key: Row, set: Row, token: TokenInput): SqlStatement
   /** Builds a fenced DELETE or, with `removedColumn`, an UPDATE that soft-deletes the row and stores the token. */
-  remove(key: Row, token: TokenLike): SqlStatement
+  remove(key: Row, token: TokenInput): SqlStatement
   /**
    * Builds only the WHERE condition, for a custom statement. That statement must also set the token column.
+   * Column names are unqualified, so the table may have an alias.
    * @param first - Number of the condition's placeholder in the `'$'` style. Defaults to 1.
    */
-  predicate(token: TokenLike, first?: number): SqlStatement
+  predicate(token: TokenInput, first?: number): SqlStatement
 }
 
 const OPTIONS: KnownOptions<SqlFenceOptions> = {
@@ -87,6 +89,8 @@ const OPTIONS: KnownOptions<SqlFenceOptions> = {
 
 const DIALECTS = ['postgres', 'mysql', 'sqlite']
 
+const DEFAULT_TOKEN_COLUMN = 'fencing_token'
+
 /**
  * Raises an error when evaluated. MySQL's upsert has no WHERE clause, and drivers count a row that it leaves unchanged
  * as affected, so only an error can report that it was fenced.
@@ -98,7 +102,7 @@ const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
 /**
  * Creates a builder of fenced statements for one table.
  *
- * @throws `INVALID_ARGUMENT` if `dialect` is unknown, `key` is empty, or a table or column name is not a plain
+ * @throws `INVALID_ARGUMENT` if `dialect` is unknown, `key` is empty, or a schema, table or column name is not a plain
  * identifier: at most 63 letters, digits and underscores, not starting with a digit.
  *
  * @example
@@ -112,7 +116,7 @@ const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
 export function sqlFence(options: SqlFenceOptions): SqlFence {
   checkOptionNames(PROCESS_WARNINGS, 'sqlFence', options, OPTIONS)
   const { dialect, removedColumn } = options
-  const tokenColumn = options.tokenColumn ?? 'fencing_token'
+  const tokenColumn = options.tokenColumn ?? DEFAULT_TOKEN_COLUMN
   if (dialect !== undefined && !DIALECTS.includes(dialect))
     throw invalidArgument(`dialect must be one of ${DIALECTS.join(', ')}, not ${JSON.stringify(dialect)}`)
   if (options.key.length === 0) throw invalidArgument('key must name at least one column')
@@ -120,12 +124,16 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
   const standard = dialect !== 'mysql' && dialect !== 'sqlite'
   const quoted = (name: string) => quotedWith(standard ? '"' : '`', name)
   const folded = (name: string | undefined) => (standard ? name : name?.toLowerCase())
-  const table = quoted(options.table)
+  const path = tablePath(options.table).map(quoted)
+  const table = path.join('.')
+  /** No database reads a qualified name as a string. */
+  const qualified = (name: string) => `${path.at(-1)}.${quoted(name)}`
   const column = quoted(tokenColumn)
   const removed = removedColumn === undefined ? null : quoted(removedColumn)
   const keyNames = new Set(options.key)
   const reservedNames = new Set([...keyNames, tokenColumn, removedColumn].map(folded))
   const numbered = options.parameters === undefined ? dialect === 'postgres' : options.parameters === '$'
+  const target = { dialect, numbered }
 
   const statement = (write: (bind: Bind) => string, first = 1): SqlStatement => {
     const values: SqlValue[] = []
@@ -147,16 +155,29 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     if (reserved !== undefined) throw invalidArgument(`${reserved} is set by the fence itself`)
     return set
   }
-  const withToken = (set: Row, token: TokenLike): Row => ({ ...checkedSet(set), [tokenColumn]: checkedToken(token) })
-  const equalities = (row: Row, bind: Bind) =>
-    Object.entries(row).map(([name, value]) => `${quoted(name)} = ${bind(value)}`)
-  /** SQL condition: the row is neither fenced nor soft-deleted. */
-  const writable = (token: TokenLike, bind: Bind) => {
-    const condition = notFenced(column, bind(checkedToken(token)))
-    return removed === null ? condition : `(${condition} AND ${removed} IS NOT TRUE)`
+  const stored = (token: number, bind: Bind) => exactly(target, bind(token), token)
+  const equalities = (row: Row, bind: Bind, spell = quoted) =>
+    Object.entries(row).map(([name, value]) => `${spell(name)} = ${bind(value)}`)
+  /** SQL conditions: the row is neither fenced nor soft-deleted. */
+  const writable = (token: number, bind: Bind, spell: (name: string) => string) => [
+    notFenced(target, spell(tokenColumn), bind(token), token),
+    ...(removedColumn === undefined ? [] : [`${spell(removedColumn)} IS NOT TRUE`]),
+  ]
+  const where = (key: Row, token: TokenInput, bind: Bind) => {
+    const matches = equalities(checkedKey(key), bind, qualified)
+    return `WHERE ${[...matches, ...writable(checkedToken(token), bind, qualified)].join(' AND ')}`
   }
-  const where = (key: Row, token: TokenLike, bind: Bind) =>
-    `WHERE ${[...equalities(checkedKey(key), bind), writable(token, bind)].join(' AND ')}`
+  /** It cannot qualify names. The default name needs no quotes in any database, and others in double quotes are checked. */
+  const predicate = (token: number, bind: Bind): string => {
+    const checks: string[] = []
+    const conditions = writable(token, bind, (name) => {
+      if (name === DEFAULT_TOKEN_COLUMN) return name
+      if (standard) checks.push(isColumn(name))
+      return quoted(name)
+    })
+    const all = [...checks, ...conditions]
+    return all.length === 1 ? all[0]! : `(${all.join(' AND ')})`
+  }
 
   /** The clause of an upsert that applies if the row exists. */
   const onConflict = (key: Row, set: Row, token: number, bind: Bind): string => {
@@ -164,42 +185,44 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     if (dialect === 'mysql') {
       const changes = [...equalities(set, bind), ...restore]
       // The conflict may be on any unique index, so the key is compared too.
-      const allowed = [...equalities(key, bind), notFenced(column, bind(token))].join(' AND ')
+      const allowed = [...equalities(key, bind), notFenced(target, column, bind(token), token)].join(' AND ')
       changes.push(`${column} = IF(${allowed}, ${bind(token)}, ${MYSQL_ERROR})`)
       return `ON DUPLICATE KEY UPDATE ${changes.join(', ')}`
     }
     const changes = [...Object.keys(set).map(quoted), column].map((name) => `${name} = excluded.${name}`)
-    const target = Object.keys(key).map(quoted).join(', ')
-    const allowed = notFenced(`${table}.${column}`, `excluded.${column}`)
-    return `ON CONFLICT (${target}) DO UPDATE SET ${[...changes, ...restore].join(', ')} WHERE ${allowed}`
+    const keyColumns = Object.keys(key).map(quoted).join(', ')
+    const allowed = notFenced(target, qualified(tokenColumn), `excluded.${column}`, token)
+    return `ON CONFLICT (${keyColumns}) DO UPDATE SET ${[...changes, ...restore].join(', ')} WHERE ${allowed}`
   }
 
   return {
-    predicate: (token, first) => statement((bind) => writable(token, bind), first),
+    predicate: (token, first) => statement((bind) => predicate(checkedToken(token), bind), first),
     update: (key, set, token) =>
-      statement(
-        (bind) =>
-          `UPDATE ${table} SET ${equalities(withToken(set, token), bind).join(', ')} ${where(key, token, bind)}`,
-      ),
-    upsert: (key, set, token) =>
       statement((bind) => {
-        const row = { ...checkedKey(key), ...withToken(set, token) }
-        const names = Object.keys(row).map(quoted).join(', ') + (removed === null ? '' : `, ${removed}`)
-        const values = Object.values(row).map(bind).join(', ') + (removed === null ? '' : ', FALSE')
-        return `INSERT INTO ${table} (${names}) VALUES (${values}) ${onConflict(key, set, checkedToken(token), bind)}`
+        const changes = [...equalities(checkedSet(set), bind), `${column} = ${stored(checkedToken(token), bind)}`]
+        return `UPDATE ${table} SET ${changes.join(', ')} ${where(key, token, bind)}`
+      }),
+    upsert: (key, set, given) =>
+      statement((bind) => {
+        const row = { ...checkedKey(key), ...checkedSet(set) }
+        const token = checkedToken(given)
+        const names = [...Object.keys(row).map(quoted), column].join(', ') + (removed === null ? '' : `, ${removed}`)
+        const values = [...Object.values(row).map(bind), stored(token, bind), ...(removed === null ? [] : ['FALSE'])]
+        return `INSERT INTO ${table} (${names}) VALUES (${values.join(', ')}) ${onConflict(key, set, token, bind)}`
       }),
     remove: (key, token) =>
       statement((bind) => {
         if (removed === null) return `DELETE FROM ${table} ${where(key, token, bind)}`
-        return `UPDATE ${table} SET ${removed} = TRUE, ${column} = ${bind(checkedToken(token))} ${where(key, token, bind)}`
+        const changes = `${removed} = TRUE, ${column} = ${stored(checkedToken(token), bind)}`
+        return `UPDATE ${table} SET ${changes} ${where(key, token, bind)}`
       }),
   }
 }
 
-const checkedToken = (token: TokenLike): number => checkedGrant(token).token
+const checkedToken = (token: TokenInput): number => checkedGrant(token).token
 
-/** SQL condition: no higher fencing token has been stored. */
-const notFenced = (subject: string, token: string) => `(${subject} IS NULL OR ${subject} <= ${token})`
+/** Splits `schema.table`. Any further dot stays in the table's name, which is then invalid. */
+const tablePath = (table: string): string[] => /^([^.]+)\.(.+)$/.exec(table)?.slice(1) ?? [table]
 
 function quotedWith(quote: string, name: string): string {
   if (!IDENTIFIER.test(name))

@@ -23,6 +23,12 @@ export interface SlotToken {
 /** A lease, or only the fencing token of an exclusive one. */
 export type TokenLike = number | SlotToken
 
+/** A whole number as database drivers return it: a number, a bigint, or a string of decimal digits. */
+export type IntegerLike = number | bigint | string
+
+/** A {@link TokenLike} whose numbers may have been read from a database or a message. */
+export type TokenInput = IntegerLike | { readonly [Field in keyof SlotToken]: IntegerLike }
+
 /** The keys that one check uses. The token passes if neither `own` nor `other` holds a higher one. */
 export interface FenceKeys {
   /** Records the token. */
@@ -35,15 +41,27 @@ export interface FenceKeys {
 
 const SLOT_SUFFIX = '#slot:'
 
+const DECIMAL = /^(?:0|[1-9][0-9]{0,15})$/
+
+/** Converts a string or a bigint only if it is exactly a safe integer. Other values are left for the check to reject. */
+function toNumber(value: unknown): unknown {
+  if (typeof value !== 'string' && typeof value !== 'bigint') return value
+  return DECIMAL.test(String(value)) && Number.isSafeInteger(Number(value)) ? Number(value) : value
+}
+
 /** Validates a fencing token or a lease. Throws `INVALID_ARGUMENT`. */
-export function checkedGrant(value: TokenLike): SlotToken {
+export function checkedGrant(value: TokenInput): SlotToken {
   return checked(() => {
-    if (typeof value !== 'object' || value === null) return { token: checkToken(value), slot: 0, slots: 1 }
-    const token = checkToken(value.token)
-    const slots = checkSlots(value.slots)
-    return { token, slot: checkInteger(value.slot, 'slot', 0, slots - 1), slots }
+    if (typeof value !== 'object' || value === null) return { token: checkToken(toNumber(value)), slot: 0, slots: 1 }
+    const token = checkToken(toNumber(value.token))
+    const slots = checkSlots(toNumber(value.slots))
+    return { token, slot: checkInteger(toNumber(value.slot), 'slot', 0, slots - 1), slots }
   })
 }
+
+/** Validates the argument of a store's `raise`: a fencing token, or 0, which only reads. Throws `INVALID_ARGUMENT`. */
+export const checkedRaise = (token: IntegerLike): number =>
+  token === 0 ? 0 : checked(() => checkToken(toNumber(token)))
 
 export function fenceKeys(resource: string, { slot, slots }: SlotToken): FenceKeys {
   const anySlot = `${resource}${SLOT_SUFFIX}any`

@@ -166,7 +166,7 @@ t.test('the hook fences by slot if the request has a slot header', async (t) => 
 
 t.test('an invalid fencing token is INVALID_ARGUMENT, and a superseded one is a LeaseLostError', async (t) => {
   const fence = createFence(memoryFenceStore())
-  for (const token of [0, -1, 1.5, 2 ** 53, Number.NaN, '7' as unknown as number])
+  for (const token of [0, -1, 1.5, 2 ** 53, Number.NaN, '7.0'])
     await t.rejects(fence.check('r', token), { code: 'INVALID_ARGUMENT' }, String(token))
   for (const lease of [null, { token: 1 }, { token: 1, slot: 1, slots: 1 }, { token: 0, slot: 0, slots: 2 }])
     await t.rejects(fence.check('r', lease as SlotToken), { code: 'INVALID_ARGUMENT' }, JSON.stringify(lease))

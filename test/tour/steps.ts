@@ -9,6 +9,7 @@
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
  * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.soak.ts                    |
  * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
+ * | `js sql`, `python sql` | needs a database. Not run here, but by test/client/sql/servers.long.ts                |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
  * | `text`         | the output of the previous block                                                              |
@@ -30,6 +31,8 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['sh clone', 'clone'],
   ['sh kubernetes', 'kubernetes'],
   ['sh host', null],
+  ['js sql', null],
+  ['python sql', null],
   ['text', 'output'],
   ['text partial', 'partial-output'],
   ['text syntax', null],

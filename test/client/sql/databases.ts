@@ -6,7 +6,7 @@ import { chownSync, existsSync, readdirSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
 import { delimiter, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { SqlFenceOptions, SqlValue } from '@leasehold/client/fence'
+import type { SqlDialect, SqlFenceOptions, SqlValue } from '@leasehold/client/fence'
 import type { ResultSetHeader, RowDataPacket } from 'mysql2'
 import type { Test } from 'tap'
 import { killAtExit } from '../../chaos/exit-hooks.js'
@@ -22,6 +22,9 @@ export interface Connection {
 export type Connect = () => Promise<Connection>
 
 export interface Database {
+  readonly kind: SqlDialect
+  /** The server's socket (for PostgreSQL, its folder), or SQLite's file. */
+  readonly path: string
   readonly options: Pick<SqlFenceOptions, 'dialect' | 'parameters'>
   /** The column type for a lease name. */
   readonly nameType: string
@@ -95,6 +98,8 @@ export async function startPostgres(t: Test): Promise<Database> {
   const args = ['-D', folder, '-k', folder, '--port=5432', '--listen_addresses=', '--fsync=off']
   await (await serve(t, folder, 'postgres', args, connect)).close()
   return {
+    kind: 'postgres',
+    path: folder,
     options: { dialect: 'postgres' },
     nameType: 'VARCHAR(255)',
     transactions: LEVELS.map((level) => [`BEGIN ISOLATION LEVEL ${level}`]),
@@ -124,6 +129,8 @@ export async function startMariaDb(t: Test): Promise<Record<'execute' | 'query',
   await first.run('CREATE DATABASE fence CHARACTER SET utf8mb4')
   await first.close()
   const through = (method: 'execute' | 'query'): Database => ({
+    kind: 'mysql',
+    path: socketPath,
     options: { dialect: 'mysql' },
     nameType: 'VARBINARY(255)',
     transactions: LEVELS.map((level) => [`SET TRANSACTION ISOLATION LEVEL ${level}`, 'START TRANSACTION']),
@@ -158,6 +165,8 @@ const SQLITE_DRIVERS = {
 export function createSqlite(t: Test, driver: keyof typeof SQLITE_DRIVERS): Database {
   const path = join(createFolder(t), 'fence.db')
   return {
+    kind: 'sqlite',
+    path,
     options: { dialect: 'sqlite' },
     nameType: 'TEXT',
     transactions: [['BEGIN DEFERRED'], ['BEGIN IMMEDIATE'], ['BEGIN EXCLUSIVE']],

@@ -2,18 +2,23 @@
 import { type SqlFenceOptions, sqlFence } from '@leasehold/client/fence'
 import t from '#tap'
 import { createSqlite, nodeSqliteMissing } from './databases.js'
+import { checkMistakes } from './mistakes.js'
 import { checkSqlFence } from './suite.js'
 
 const skip = nodeSqliteMissing()
 
 t.test('node:sqlite', { skip }, (t) => checkSqlFence(t, createSqlite(t, 'node:sqlite')))
 t.test('node-sqlite3-wasm', (t) => checkSqlFence(t, createSqlite(t, 'node-sqlite3-wasm')))
+t.test('mistakes, on node:sqlite', { skip }, (t) => checkMistakes(t, createSqlite(t, 'node:sqlite')))
+t.test('mistakes, on node-sqlite3-wasm', (t) => checkMistakes(t, createSqlite(t, 'node-sqlite3-wasm')))
 
 t.test('invalid names, keys and tokens are rejected', async (t) => {
   const fence = (options: Partial<SqlFenceOptions> = {}) =>
     sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed', ...options })
   const invalid = [
-    ...['', 'a b', 'x"; DROP TABLE jobs; --', 'x`', '1a'].map((table) => () => fence({ table })),
+    ...['', 'a b', 'x"; DROP TABLE jobs; --', 'x`', '1a', '.a', 'a.', 'a.b.c', 'a..b', 'a.b c'].map(
+      (table) => () => fence({ table }),
+    ),
     ...['id', 'fencing_token', 'removed', 'a" = 1 --'].map(
       (name) => () => fence().update({ id: 1 }, { [name]: 9 }, 34),
     ),

@@ -1,0 +1,54 @@
+/**
+ * The fencing condition in SQL. Invariant: whichever database runs it, and whatever the column's type, it compares the
+ * stored token as a number or raises an error. It never matches a row because the database misread it.
+ */
+
+/** The database that a statement is written for. `'mysql'` includes MariaDB. */
+export type SqlDialect = 'postgres' | 'mysql' | 'sqlite'
+
+/** What is known about the database. */
+export interface Target {
+  readonly dialect: SqlDialect | undefined
+  /** Placeholders are `$1`, `$2`, and so on. */
+  readonly numbered: boolean
+}
+
+const INT32_MAX = 2 ** 31 - 1
+const UINT32_MAX = 2 ** 32 - 1
+
+/** All three databases accept this type in a cast. */
+const asNumber = (operand: string): string => `CAST(${operand} AS DECIMAL(20))`
+
+/**
+ * SQL condition: `column` holds no higher fencing token than `token`, for which `operand` stands in the statement.
+ *
+ * Without a cast, a TEXT column would be compared as text, in which '10' is lower than '9'. PostgreSQL needs the cast
+ * on the column. Elsewhere it is on the operand, because SQLite would cast corrupt text to 0, which fences nothing.
+ */
+export function notFenced({ dialect, numbered }: Target, column: string, operand: string, token: number): string {
+  if (dialect === 'postgres' || (dialect === undefined && numbered))
+    return `(${column} IS NULL OR ${asNumber(column)} <= ${asNumber(operand)})`
+  const stored = dialect === 'mysql' && token > INT32_MAX ? unclamped(column) : column
+  return `(${column} IS NULL OR ${stored} <= ${asNumber(operand)})`
+}
+
+/**
+ * Outside strict mode, MySQL stores a token that overflows a 32-bit column as the column's maximum, which stale tokens
+ * exceed too. Reading that value raises an out-of-range error instead, as storing it does in strict mode.
+ */
+const unclamped = (column: string): string =>
+  `IF(${column} IN (${INT32_MAX}, ${UINT32_MAX}) AND @@sql_mode NOT LIKE '%STRICT%', ~0 + ${column}, ${column})`
+
+/**
+ * SQL condition: true if `"name"` is read as a column, and otherwise an integer overflow. MySQL reads a name in double
+ * quotes as a string, and so does SQLite if there is no such column. `name` must be a plain identifier.
+ */
+export const isColumn = (name: string): string =>
+  `ABS(CASE CAST("${name}" AS CHAR(64)) WHEN '${name}' THEN -1 ELSE 0 END - 9223372036854775807) > 0`
+
+/**
+ * SQL expression that stores `token`, for which `operand` stands. Some SQLite drivers bind every number as a float,
+ * of which a TEXT column keeps only 15 digits.
+ */
+export const exactly = ({ dialect }: Target, operand: string, token: number): string =>
+  token >= 1e15 && (dialect === 'sqlite' || dialect === undefined) ? `CAST(${operand} AS BIGINT)` : operand
