@@ -213,6 +213,8 @@ groups:
         expr: >-
           max by (job, pool) (leasehold_pool_workers{state="down"})
           > 0.1 * max by (job, pool) (leasehold_pool_workers{state="up"})
+          and max by (job, pool) (leasehold_pool_workers{state="down"})
+          + max by (job, pool) (leasehold_pool_workers{state="up"}) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -162,6 +162,13 @@ t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
   const tests = Object.entries(CASES).map(([alert, series]) => testGroup(alert, series))
   // A member that was never scraped is recognized by the job's name.
   tests.push(testGroup('MemberDown', [['up', 0, 0]], 'leasehold'))
+  // The last worker of a pool stays down after it has left. If it crashed, the pool is frozen instead.
+  tests.push(
+    testGroup('PoolWorkersDown', [
+      ['leasehold_pool_workers{pool="p",state="down"}', 2, 1],
+      ['leasehold_pool_workers{pool="p",state="up"}', 0, 0],
+    ]),
+  )
   const file = join(scratch(t), 'tests.yaml')
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }))
   const tested = await runProgram(['promtool', 'test', 'rules', file])

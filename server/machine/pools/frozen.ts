@@ -4,7 +4,7 @@
  */
 import { WORKER } from '@leasehold/protocol'
 import { type Pool, reachOf } from './pool.js'
-import { GENERATION_MS, isInMap, isLive, isNewer, isWaiting, type Worker } from './worker.js'
+import { GENERATION_MS, hasLeft, isInMap, isLive, isNewer, isWaiting, type Worker } from './worker.js'
 
 /** A pool freezes if more than this share of its workers is missing, and more than one tenant can reach. */
 const MISSING_SHARE = 0.15
@@ -60,4 +60,15 @@ function countStartedAhead({ workers }: Pool, lost: readonly Worker[]): number {
     count += Math.max(Math.min(newer, old.length), Math.min(older, live.length))
   }
   return count
+}
+
+/**
+ * Whether every worker in the map has left, none is waiting, and none has been lost since. The last one stays in the
+ * map, marked down, as do those that kept their places. No failure awaits replacement, so such a pool is not reported
+ * as frozen. This is only for reports: `isFrozen` decides what commands do.
+ */
+export function haveAllLeft({ workers }: Pool): boolean {
+  if (workers.some(isLive)) return false
+  const lastMs = Math.max(...workers.filter(isInMap).map(({ goneMs }) => goneMs))
+  return workers.every((one) => hasLeft(one) || (!isInMap(one) && one.goneMs < lastMs))
 }

@@ -16,7 +16,7 @@ import { TimerWheel } from '../collections/timer-wheel.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
-import { isFrozen } from './frozen.js'
+import { haveAllLeft, isFrozen } from './frozen.js'
 import {
   countSizedTenants,
   departureCodec,
@@ -164,7 +164,7 @@ export class Pools {
       up: counts[up]!,
       down: counts[down]!,
       forgotten: counts[forgotten]!,
-      frozen: this.isFrozen(pool),
+      frozen: this.isFrozen(pool) && !haveAllLeft(pool),
       tenants: this.shards.countOf(name),
       cordoned: workers.filter(({ cordoned }) => cordoned).length,
       sizedTenants: countSizedTenants(pool),

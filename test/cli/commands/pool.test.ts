@@ -284,3 +284,15 @@ t.test('a shard size is stored, listed, overridden and removed', async (t) => {
   await text('resize', 'p', 'acme', '--clear')
   t.same([await count(), (await json('sizes', 'p')).body], [2, { sizes: [] }])
 })
+
+t.test('a pool whose workers were all removed is not shown as frozen', async (t) => {
+  const { text, json, staffed } = await setup(t)
+  await staffed('web', 3)
+  for (const id of ['w1', 'w2', 'w3']) t.equal((await text('leave', 'web', id)).code, 0)
+  t.match((await json('get', 'web')).body, {
+    frozen: false,
+    workers: { up: 0, down: 1 },
+    warnings: [{ kind: 'short' }],
+  })
+  t.notMatch((await text('get', 'web')).out, /none is replaced/)
+})
