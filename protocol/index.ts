@@ -26,6 +26,7 @@ export type {
   QuotaEvent,
 } from './history/events.js'
 export { EVENT_GROUPS, EVENT_TYPES, isOfLease, isOfPool, parseEventTypes, revisionOfEvent } from './history/events.js'
+export * from './history/times.js'
 export * from './history/verify-chain.js'
 export * from './operations/allowances.js'
 export * from './operations/cluster.js'

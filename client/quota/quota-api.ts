@@ -10,6 +10,7 @@ import {
   quotaOfFields,
   shownSpec,
   TAKE,
+  unitlessRateWarning,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { checked, invalidArgument } from '../errors.js'
@@ -18,7 +19,7 @@ import { atMost } from '../rpc/loading-cache.js'
 import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, nullIf, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
-import type { KnownOptions } from '../util/unknown-options.js'
+import { type KnownOptions, type OptionWarnings, warnOnce } from '../util/unknown-options.js'
 import { sendIfSupported, specForMember } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
 import { adjustKey, keyInfoOf } from './key-adjustments.js'
@@ -126,6 +127,7 @@ export class QuotaApi {
   async set(name: string, spec: QuotaSpecInput, options: WaitOptions): Promise<number> {
     const callOptions = parseCallOptions(this.#deps, 'setQuota', options)
     const args = checked(() => ({ name: checkName(name, 'name'), spec: checkQuotaSpec(spec) }))
+    warnAboutUnits(this.#deps, name, spec)
     return sendIfSupported(this.#deps, callOptions, {
       operation: QUOTA_OPS.quotaSet,
       argsNow: () => {
@@ -196,4 +198,12 @@ export class QuotaApi {
 
 function infoOf({ spec, pausedMs = 0, ...row }: QuotaRow): QuotaInfo {
   return { ...row, pausedMs, ...shownSpec(quotaOfFields(spec, 0).spec) }
+}
+
+/** Warns about each rate such as `'5/900'`. The spec must be valid. */
+function warnAboutUnits(warnings: OptionWarnings, name: string, spec: QuotaSpecInput): void {
+  for (const rate of [spec, ...Object.values(spec.plans ?? {})].flatMap(({ bandwidths }) => bandwidths ?? [])) {
+    const warning = typeof rate === 'string' ? unitlessRateWarning(rate) : null
+    if (warning !== null) warnOnce(warnings, `setQuota ${rate}`, `in the quota ${name}, the rate ${warning}`)
+  }
 }

@@ -46,7 +46,7 @@ export function rejectUnknownOptions<Options extends object>(
 }
 
 function handleUnknownOption(
-  { warnedOptions, warn }: OptionWarnings,
+  warnings: OptionWarnings,
   call: string,
   option: string,
   options: object,
@@ -57,10 +57,15 @@ function handleUnknownOption(
   if (ignored || (options as Record<string, unknown>)[option] === undefined) return
   const suggestion = closestName(option, names)
   if (suggestion !== null && !Object.hasOwn(options, suggestion)) throw unknownOptionError(call, option, suggestion)
-  const name = `${call} ${option}`
-  if (warnedOptions.has(name) || warnedOptions.size >= WARNINGS_MAX) return
-  warnedOptions.add(name)
-  warn(`${call} has no option ${option}, so it is ignored; valid options: ${names.join(', ')}`)
+  const detail = `${call} has no option ${option}, so it is ignored; valid options: ${names.join(', ')}`
+  warnOnce(warnings, `${call} ${option}`, detail)
+}
+
+/** Warns, unless there has already been a warning about `subject`. */
+export function warnOnce({ warnedOptions, warn }: OptionWarnings, subject: string, detail: string): void {
+  if (warnedOptions.has(subject) || warnedOptions.size >= WARNINGS_MAX) return
+  warnedOptions.add(subject)
+  warn(detail)
 }
 
 function unknownOptionError(what: string, option: string, suggestion: string | null): LeaseholdError {

@@ -1,4 +1,5 @@
 /** Formats numbers, durations, times and untrusted text for display. */
+import { MONTHS } from '@leasehold/protocol'
 import { sameClockTimes, wallClock, zoneLabel } from './time-zone.js'
 
 const UNITS: readonly (readonly [name: string, ms: number])[] = [
@@ -9,8 +10,6 @@ const UNITS: readonly (readonly [name: string, ms: number])[] = [
 ]
 /** Control characters, line separators and bidirectional overrides. They could hide or reorder text. */
 const INVISIBLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
-
-export const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
 const WHOLE = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 })
 const SMALL = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 })

@@ -1,4 +1,5 @@
 /** The time zone in which the console shows and reads times: UTC or the browser's. */
+import { timesShowing } from '@leasehold/protocol'
 
 export type TimeZone = 'utc' | 'local'
 
@@ -17,14 +18,8 @@ export const zoneOffsetMs = (ms: number): number => (chosen === 'utc' ? 0 : new 
 /** A date whose UTC fields are what a clock in the chosen zone shows at a time. */
 export const wallClock = (ms: number): Date => new Date(ms + zoneOffsetMs(ms))
 
-const DAY_MS = 86_400_000
-
 /** The times at which the clock shows the same as at `ms`, in order. There are two when it is set back. */
-export function sameClockTimes(ms: number): number[] {
-  const shown = wallClock(ms).getTime()
-  const times = [ms - DAY_MS, ms, ms + DAY_MS].map((near) => shown - zoneOffsetMs(near))
-  return [...new Set(times)].filter((time) => wallClock(time).getTime() === shown)
-}
+export const sameClockTimes = (ms: number): number[] => timesShowing(ms + zoneOffsetMs(ms), zoneOffsetMs)
 
 /** `UTC`, `UTC-8` or `UTC+5:30`. Unlike an abbreviation, an offset is unambiguous. */
 export function zoneLabel(ms: number): string {

@@ -5,7 +5,7 @@
 
 import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
-import { checkInteger, checkText } from '../validate/checks.js'
+import { checkMs, checkText } from '../validate/checks.js'
 import { checkName, checkPrefix } from '../validate/names.js'
 import { isOwnKey } from './credentials.js'
 import { isGroup } from './groups.js'
@@ -68,7 +68,7 @@ export const hasKeyExpired = ({ expired, expiresMs = Number.POSITIVE_INFINITY }:
   expired === true || wallMs >= expiresMs
 
 export const checkKeyTtlMs = (value: unknown, field: string): number =>
-  checkInteger(value, field, LIMITS.keyTtlMsMin, LIMITS.keyTtlMsMax)
+  checkMs(value, field, LIMITS.keyTtlMsMin, LIMITS.keyTtlMsMax)
 
 /** Name of the role with every permission, and of the first key's principal. */
 export const ADMIN = 'admin'

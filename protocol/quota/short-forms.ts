@@ -1,10 +1,11 @@
 /** Parses rates such as `100/m`, and the durations in them, as the CLI and the libraries accept them. */
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
-import { checkInteger } from '../validate/checks.js'
+import { checkInteger, checkMs } from '../validate/checks.js'
 import { durationMs } from '../validate/duration.js'
 import type { Bandwidth } from './spec.js'
 
+const UNITLESS = /^[0-9]+(\.[0-9]+)?$/
 const UNIT_WORDS = /(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])/g
 
 /** Parses `10s`, `250ms`, `1h30m`, `5min`, `2days` or a bare `5000` into milliseconds. Throws ProtocolError. */
@@ -12,7 +13,7 @@ export function parseDuration(input: string, field = 'it'): number {
   const text = input.replace(UNIT_WORDS, ([letter]) => letter!)
   const parts = text.match(/\d+(\.\d+)?[a-z]+/g) ?? []
   if (parts.length > 1 && parts.join('') === text) return parts.reduce((ms, part) => ms + durationMs(part, field), 0)
-  return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
+  return durationMs(UNITLESS.test(text) ? Number(text) : text, field)
 }
 
 const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
@@ -24,7 +25,7 @@ const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
 export function parseRateForm(text: string): Bandwidth | null {
   const [, tokens, per = '', burst] = RATE.exec(text) ?? []
   if (tokens === undefined) return null
-  const perMs = checkInteger(parseTime(per), 'TIME', 1, LIMITS.quotaPerMsMax)
+  const perMs = checkMs(parseTime(per), 'TIME', 1, LIMITS.quotaPerMsMax)
   const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
   return { tokens: whole(tokens, 'TOKENS'), perMs, burst: burst === undefined ? 0 : whole(burst, 'BURST') }
 }
@@ -36,4 +37,20 @@ function parseTime(text: string): number {
     const hint = /^(w|week|mo|month)$/.test(text) ? '; for a calendar week or month, use an allowance' : ''
     throw invalidArgument(`TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"${hint}`)
   }
+}
+
+/** Whether the text is a number without a unit of time, which is read as milliseconds. Zero needs no unit. */
+export const lacksUnit = (text: string): boolean => UNITLESS.test(text) && Number(text) > 0
+
+const unitlessWarning = (before: string, time: string, after: string): string =>
+  `"${before}${time}${after}" has no unit of time, so it is read as ${before}${time}ms${after}; add a unit, such as ${before}${time}s${after}`
+
+/** A warning that shows how a duration without a unit is read, or null. It is meant to follow the setting's name. */
+export const unitlessDurationWarning = (text: string): string | null =>
+  lacksUnit(text) ? unitlessWarning('', text, '') : null
+
+/** Like `unitlessDurationWarning`, for a rate such as `5/900`. */
+export function unitlessRateWarning(text: string): string | null {
+  const [, tokens, per = '', burst] = RATE.exec(text) ?? []
+  return lacksUnit(per) ? unitlessWarning(`${tokens}/`, per, burst === undefined ? '' : `:${burst}`) : null
 }

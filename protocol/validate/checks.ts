@@ -16,6 +16,13 @@ export function checkInteger(value: unknown, field: string, min: number, max: nu
   throw invalidValue(field, `a whole number from ${min} to ${max}`, value)
 }
 
+/** Like `checkInteger`, for milliseconds. The error names the unit, unless the field's name does. */
+export function checkMs(value: unknown, field: string, min: number, max: number): number {
+  if (typeof value === 'number' && (value < min || value > max) && !field.endsWith('Ms'))
+    throw invalidArgument(`${field} must be from ${min} ms to ${max} ms, not ${value} ms`)
+  return checkInteger(value, field, min, max)
+}
+
 /** Accepts an integer from 0 to 2^53 - 1. */
 export function checkNatural(value: unknown, field: string): number {
   return checkInteger(value, field, 0, Number.MAX_SAFE_INTEGER)
@@ -40,10 +47,10 @@ export function checkString(value: unknown, field: string, bytesMax: number): st
 }
 
 export function checkTtlMs(value: unknown, field = 'ttlMs'): number {
-  return checkInteger(value, field, LIMITS.ttlMsMin, LIMITS.ttlMsMax)
+  return checkMs(value, field, LIMITS.ttlMsMin, LIMITS.ttlMsMax)
 }
 export function checkWaitMs(value: unknown, field = 'waitMs'): number {
-  return checkInteger(value, field, 0, LIMITS.waitMsMax)
+  return checkMs(value, field, 0, LIMITS.waitMsMax)
 }
 /** Accepts the most holders that a grant tolerates: 1 to 10,000. */
 export function checkSlots(value: unknown, field = 'slots'): number {

@@ -3,6 +3,7 @@ import { formatPreciseTime, formatTick, formatTime, formatTimeInput } from '@lea
 import { parseEndTime, parseTime } from '@leasehold/console/ui/parse-time.js'
 import { setTimeZone, type TimeZone } from '@leasehold/console/ui/time-zone.js'
 import { fromTyped, toTyped } from '@leasehold/console/ui/typed-text.js'
+import { parseTime as parseFlag } from '#server/cli/framework/value-parsers.js'
 import t from '#tap'
 
 const AT = Date.parse('2020-01-01T03:12:05.250Z')
@@ -26,6 +27,7 @@ t.test('a time is shown in the chosen zone, and what is shown can be typed', asy
     use(zone, browser)
     t.strictSame([formatTime(AT), formatTimeInput(AT), formatTick(AT, 60_000)], expected)
     t.strictSame([parseTime(formatPreciseTime(AT), AT), parseTime(formatTimeInput(AT), AT)], [AT, AT])
+    t.equal(parseFlag(formatPreciseTime(AT), AT), AT, 'also as --since')
   }
 })
 
@@ -51,7 +53,9 @@ t.test('a typed time is in the chosen zone unless it has one, and without a date
   use('utc', 'America/Los_Angeles')
   t.equal(parsed('2019-03-10 02:30'), '2019-03-10T02:30:00.000Z')
   t.equal(parsed('Dec 31, 23:00'), '2019-12-31T23:00:00.000Z')
-  for (const text of ['', ' ', '3', '24:00', '03:60', '2019-02-29', '2019-13-01', 'Foo 1', '03:12 PST', '0019-01-01'])
+  t.equal(parsed('0019-01-01'), '0019-01-01T00:00:00.000Z', 'not 1919')
+  t.equal(parsed('1h'), '2020-01-01T02:12:05.250Z')
+  for (const text of ['', ' ', '3', '24:00', '03:60', '2019-02-29', '2019-13-01', 'Foo 1', '03:12 PST', 'Feb 31'])
     t.equal(parsed(text), null, `"${text}" is not a time`)
 })
 

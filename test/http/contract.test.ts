@@ -191,6 +191,14 @@ t.test('history can be read newest first and filtered by time', async (t) => {
   t.match(await api('GET', `/v1/history?until=${at[2]!.at}&limit=2`), { body: { next: null } })
   t.same(seqs(await api('GET', `/v1/leases/a/history?until=${at[4]!.at}&limit=1&order=newest`)), [1])
   t.same(seqs(await api('GET', '/v1/history?until=2001-01-01T00:00:00Z&order=newest')), [])
+  for (const route of ['history', 'leases/a/history', 'cluster/history'])
+    for (const field of ['since', 'until']) {
+      t.equal((await api('GET', `/v1/${route}?${field}=2024-02-29T00:00:00Z`)).status, 200)
+      t.match((await api('GET', `/v1/${route}?${field}=2026-02-31T00:00:00Z`)).body, {
+        code: 'INVALID_ARGUMENT',
+        detail: new RegExp(`^${field}: .* not the string "2026-02-31T00:00:00Z"$`),
+      })
+    }
   for (const wrong of ['since=yesterday', 'until=3', 'since=2026-01-02T03:04', 'since=', 'order=up'])
     t.equal((await api('GET', `/v1/history?${wrong}`)).status, 400, wrong)
 })

@@ -1,4 +1,4 @@
-import { durationMs } from '@leasehold/protocol'
+import { durationMs, unitlessRateWarning } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected } from './support.js'
@@ -67,4 +67,9 @@ t.test('an invalid duration is rejected with an error that names the field', asy
       /^wait must be milliseconds or a duration such as/,
     )
   }
+})
+
+t.test('only a rate whose period is a bare number lacks a unit', async (t) => {
+  t.match(unitlessRateWarning('5/0.5'), /read as 5\/0.5ms;/)
+  for (const text of ['5/s', '5/900ms:7', '900', '']) t.equal(unitlessRateWarning(text), null, text)
 })

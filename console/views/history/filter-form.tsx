@@ -1,5 +1,5 @@
 /** The History view's filters. Each is a URL parameter. */
-import { CLUSTER_EVENT_TYPES, EVENT_GROUPS } from '@leasehold/protocol'
+import { CLUSTER_EVENT_TYPES, EVENT_GROUPS, parseInstant } from '@leasehold/protocol'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Params } from '../../api/request.js'
@@ -106,8 +106,8 @@ interface TimeFieldProps {
 
 /** Applies its time on Enter, or when it loses the focus. */
 function TimeField({ label, value, start, onChange }: TimeFieldProps): JSX.Element {
-  const ms = Date.parse(value ?? '')
-  const startMs = Date.parse(start ?? '')
+  const ms = parseInstant(value ?? '') ?? Number.NaN
+  const startMs = parseInstant(start ?? '') ?? Number.NaN
   const shown = Number.isNaN(ms) ? (value ?? '') : formatTimeInput(ms)
   const [draft, setDraft] = useState<{ of: string; text: string; isInvalid?: boolean } | null>(null)
   const current = draft?.of === shown ? draft : null

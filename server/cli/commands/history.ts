@@ -33,7 +33,7 @@ export const history = command({
     since: {
       type: 'string',
       format: 'moment',
-      help: 'show changes from this time on: 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" (local time) or 2026-11-22T18:18:05Z',
+      help: 'show changes from this time on: 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" (local time), "Nov 22, 18:18:05 UTC" or 2026-11-22T18:18:05Z',
     },
     until: { type: 'string', format: 'moment', help: 'show changes before this time (same formats as --since)' },
     type: {

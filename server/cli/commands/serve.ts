@@ -1,5 +1,5 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
-import { FIRST_FORMAT, FORMATS, parseDuration } from '@leasehold/protocol'
+import { FIRST_FORMAT, FORMATS, lacksUnit, parseDuration } from '@leasehold/protocol'
 import closeWithGrace from 'close-with-grace'
 import { GATEWAY_LIMITS } from '../../gateway/limits.js'
 import type { ServerTelemetry } from '../../http/index.js'
@@ -238,7 +238,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       fatal,
       ...(settings.advertise !== undefined && { advertise: settings.advertise }),
       ...(electionTimeout !== undefined && { electionTimeoutMs: parseDuration(electionTimeout) }),
-      ...(settings['audit-age'] !== undefined && { auditAgeMs: parseDuration(settings['audit-age']) }),
+      ...(settings['audit-age'] !== undefined && { auditAgeMs: historyAgeMs(settings['audit-age'], telemetry) }),
       ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
       ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
       ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
@@ -253,6 +253,20 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
     if (error instanceof StorageError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     throw error
   }
+}
+
+/**
+ * A bare number below 1000, such as 7 for a week, would erase the history at once. Refusing to start would break a
+ * deployment that has it, so the member keeps the history instead.
+ */
+function historyAgeMs(text: string, telemetry: Telemetry): number {
+  const ms = parseDuration(text)
+  if (!lacksUnit(text) || ms >= 1_000) return ms
+  telemetry.gauge('history_age_ignored', 1)
+  telemetry.log('warn', '--audit-age is ignored, so the history is not trimmed by age', {
+    help: `${text} has no unit, and ${text}ms would erase the history: add a unit, such as ${text}h or ${text}d`,
+  })
+  return Number.POSITIVE_INFINITY
 }
 
 /** Such an error is for the operator to resolve, and is no bug. Matched by name, so that the engine loads lazily. */

@@ -9,9 +9,15 @@ import { type Command, type Flag, type Flags, placeholder, type Setting, UsageEr
 import { type Env, unknownVariables } from './environment.js'
 import { FOREIGN_FLAGS } from './foreign-aliases.js'
 import { didYouMean, nearest } from './suggest.js'
-import { checkFormat } from './value-parsers.js'
+import { checkFormat, unitWarning } from './value-parsers.js'
 
 type Values = Record<string, unknown>
+
+/** The settings from one place, and how messages name them. */
+interface Source {
+  readonly values: Values
+  readonly label: (key: string) => string
+}
 
 export interface Invocation {
   readonly settings: Readonly<Record<string, Setting>>
@@ -36,9 +42,12 @@ export function resolveSettings(
   const path = command.configurable ? (line.values.config ?? fromEnv.config) : undefined
   const fromFile = typeof path === 'string' ? readFile(command, path, problems) : {}
 
-  checkSource(command.flags, fromFile, (key) => `"${key}" in ${path}`, problems)
-  checkSource(command.flags, fromEnv, (key) => command.flags[key]?.env ?? key, problems)
-  checkSource(command.flags, line.values, (key) => `--${key}`, problems)
+  const sources: readonly Source[] = [
+    { values: fromFile, label: (key) => `"${key}" in ${path}` },
+    { values: fromEnv, label: (key) => command.flags[key]?.env ?? key },
+    { values: line.values, label: (key) => `--${key}` },
+  ]
+  for (const source of sources) checkSource(command.flags, source, problems)
   for (const key of command.required ?? []) {
     if ((line.values[key] ?? fromEnv[key] ?? fromFile[key]) === undefined) problems.push(`--${key} is required`)
   }
@@ -51,7 +60,19 @@ export function resolveSettings(
   }
   const conflicts = command.validate?.(settings) ?? []
   if (conflicts.length > 0) throw new UsageError(conflicts)
+  warnings.push(...unitWarnings(command, sources, line.operands))
   return { settings, operands: line.operands, rest: line.rest, warnings }
+}
+
+/** Warns about each duration in effect that has no unit. Later sources override earlier ones. */
+function unitWarnings(command: Command, sources: readonly Source[], operands: readonly string[]): string[] {
+  const fromFlags = Object.entries(command.flags).flatMap(([key, { format }]) => {
+    const source = sources.findLast(({ values }) => values[key] !== undefined)
+    if (source === undefined) return []
+    return [source.values[key]].flat().map((value) => [source.label(key), unitWarning(format, String(value))])
+  })
+  const fromOperands = command.operands.map(({ name, format }, at) => [name, unitWarning(format, operands[at]!)])
+  return [...fromOperands, ...fromFlags].flatMap(([label, text]) => (text === null ? [] : `warning: ${label} ${text}`))
 }
 
 function emptyValue(flag: Flag): Setting {
@@ -213,7 +234,7 @@ function readFile(command: Command, path: string, problems: string[]): Values {
 }
 
 /** Validates the values of one source, and converts them in place to the types of their flags. */
-function checkSource(flags: Flags, values: Values, label: (key: string) => string, problems: string[]): void {
+function checkSource(flags: Flags, { values, label }: Source, problems: string[]): void {
   for (const key of Object.keys(values)) {
     const flag = flags[key]!
     const all = flag.many ? (values[key] as unknown[]) : [values[key]]

@@ -3,10 +3,10 @@ import {
   type Allowance,
   type Bandwidth,
   checkIdempotencyKey,
-  checkInteger,
   checkKeyId,
   checkKeyTtlMs,
   checkMemberId,
+  checkMs,
   checkName,
   checkPeerId,
   checkPrefix,
@@ -23,8 +23,13 @@ import {
   ProtocolError,
   parseAllowance,
   parseDuration,
+  parseEndTime as parseEndTimeIn,
   parseRateForm,
+  parseTime as parseTimeIn,
   splitPrincipals,
+  unitlessDurationWarning,
+  unitlessRateWarning,
+  type ZoneOffset,
 } from '@leasehold/protocol'
 import { ELECTION_TIMEOUT_MS } from '../../log/election-timeout.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
@@ -70,42 +75,22 @@ export function parseWait(text: string): number {
   return /^(forever|infinity)$/i.test(text) ? Number.POSITIVE_INFINITY : checkWaitMs(parseDuration(text), 'it')
 }
 
-const DAY = /^(\d{4})-(\d\d)-(\d\d)$/
-const CLOCK = /^\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/i
-
-const AGO = /^(\d+(\.\d+)?(ms|[smhd]|(sec(ond)?|min(ute)?|hour|day)s?))+$/
-const HOUR = /^([01]?\d|2[0-3]):([0-5]\d)$/
+const LOCAL_ZONE: ZoneOffset = (ms) => Math.round(new Date(ms).getTimezoneOffset() * -60_000)
 
 /**
- * Parses a time into Unix milliseconds: `1h` (ago), `03:00` (its most recent occurrence), `2026-11-22`, `2026-11-22
- * 18:18` or `2026-11-22T18:18:05Z`. Times without a zone are local. Throws an Error whose message is meant to follow
- * the flag's name.
+ * Parses a time into Unix milliseconds, in the forms that the console accepts too. Times without a zone are local.
+ * Throws an Error whose message is meant to follow the flag's name.
  */
-export function parseTime(text: string, nowMs = Date.now()): number {
-  if (AGO.test(text)) return nowMs - parseDuration(text)
-  const [isHour, hour, minute] = HOUR.exec(text) ?? []
-  if (isHour !== undefined) {
-    // Steps back by minutes, because a change of daylight saving time repeats or skips some.
-    const moment = new Date(nowMs - (nowMs % 60_000))
-    while (moment.getHours() !== Number(hour) || moment.getMinutes() !== Number(minute))
-      moment.setTime(moment.getTime() - 60_000)
-    return moment.getTime()
-  }
-  const [day = '', clock = '00:00', ...more] = text.trim().split(/[Tt ]+/)
-  const [, year, month, date] = DAY.exec(day) ?? []
-  // Date.parse would accept February 30 as March 2.
-  const isDay = new Date(Date.UTC(Number(year), Number(month) - 1, Number(date))).getUTCDate() === Number(date)
-  const ms = isDay && CLOCK.test(clock) && more.length === 0 ? Date.parse(`${day}T${clock.toUpperCase()}`) : Number.NaN
-  if (Number.isNaN(ms)) {
-    throw new Error(`expects 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" or 2026-11-22T18:18:05Z, got "${text}"`)
-  }
-  return ms
-}
+export const parseTime = (text: string, nowMs = Date.now()): number =>
+  parseTimeIn(text, nowMs, LOCAL_ZONE) ?? rejectTime(text)
 
 /** Like `parseTime`, for the end of a range. A time of day that would end it before `startMs` means the next one. */
-export function parseEndTime(text: string, startMs: number | undefined, nowMs = Date.now()): number {
-  const ms = parseTime(text, nowMs)
-  return startMs !== undefined && ms < startMs && HOUR.test(text) ? parseTime(text, startMs + 86_400_000) : ms
+export const parseEndTime = (text: string, startMs = Number.NEGATIVE_INFINITY, nowMs = Date.now()): number =>
+  parseEndTimeIn(text, startMs, nowMs, LOCAL_ZONE) ?? parseTime(text, nowMs)
+
+function rejectTime(text: string): never {
+  const forms = '1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18", "Nov 22, 18:18:05 UTC" or 2026-11-22T18:18:05Z'
+  throw new Error(`expects ${forms}, with a date and time that exist, got "${text}"`)
 }
 
 /**
@@ -187,12 +172,12 @@ const TEXT_FORMATS = {
   duration: (text) => parseDuration(text),
   displayName,
   electionTimeout,
-  etcdTimeout: (text) => checkInteger(parseDuration(text), 'the duration in ms', 600, 10_000),
+  etcdTimeout: (text) => checkMs(parseDuration(text), 'it', 600, 10_000),
   moment: (text) => parseTime(text),
-  suspension: (text) => checkInteger(parseDuration(text), 'the duration in ms', 1, LIMITS.suspensionMsMax),
+  suspension: (text) => checkMs(parseDuration(text), 'it', 1, LIMITS.suspensionMsMax),
   ttl: (text) => checkTtlMs(parseDuration(text), 'it'),
   wait: parseWait,
-  lockDelay: (text) => LEASE_OPS.acquire.fields.lockDelayMs.check(parseDuration(text), 'it'),
+  lockDelay: (text) => checkMs(parseDuration(text), 'it', 0, LIMITS.lockDelayMsMax),
   meta: (text) => LEASE_OPS.acquire.fields.meta.check(text, 'it'),
   idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),
   rate: parseRate,
@@ -211,7 +196,7 @@ const TEXT_FORMATS = {
   keyId,
   keyTtl: (text) => {
     if (/^[\d.]+$/.test(text)) throw new Error(`needs a unit of time, such as ${text}d or ${text}h`)
-    return checkKeyTtlMs(parseDuration(text), 'the duration in ms')
+    return checkKeyTtlMs(parseDuration(text), 'it')
   },
   workers: parseWorkers,
   address: parseAddress,
@@ -223,6 +208,24 @@ const TEXT_FORMATS = {
 } as const satisfies Record<string, Check>
 
 export type FormatName = keyof typeof TEXT_FORMATS
+
+/** The formats that read a bare number as milliseconds. */
+const UNITLESS_WARNINGS: Partial<Record<FormatName, (text: string) => string | null>> = {
+  duration: unitlessDurationWarning,
+  electionTimeout: unitlessDurationWarning,
+  etcdTimeout: unitlessDurationWarning,
+  suspension: unitlessDurationWarning,
+  ttl: unitlessDurationWarning,
+  wait: unitlessDurationWarning,
+  lockDelay: unitlessDurationWarning,
+  rate: unitlessRateWarning,
+  plan: (text) => unitlessRateWarning(text.slice(text.indexOf('=') + 1)),
+}
+
+/** Returns null unless `text` lacks a unit of time, and otherwise a message that is meant to follow the flag's name. */
+export function unitWarning(format: FormatName | undefined, text: string): string | null {
+  return (format && UNITLESS_WARNINGS[format]?.(text)) ?? null
+}
 
 /** Returns null if `text` has the format, and otherwise a message that is meant to follow the flag's name. */
 export function checkFormat(format: FormatName, text: string): string | null {

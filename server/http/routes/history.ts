@@ -4,11 +4,13 @@ import {
   type ChainedEvent,
   checkName,
   checkPrefix,
+  describe,
   encodeCursor,
+  invalidArgument,
   LIMITS,
   OP,
-  ProtocolError,
   parseEventTypes,
+  parseInstant,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type PageQuery, readHistoryPage } from '../../intake/index.js'
@@ -103,17 +105,12 @@ const toPageQuery = ({ after, limit, type, principal, order, gaps, ...range }: B
   skipGaps: gaps === 'skip',
 })
 
-const INSTANT = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
-
 /** Requires a time zone, because members may be in different ones. Throws ProtocolError INVALID_ARGUMENT. */
 function parseInstantMs(text: string, field: string): number {
-  const ms = INSTANT.test(text) ? Date.parse(text) : Number.NaN
-  if (Number.isNaN(ms))
-    throw new ProtocolError(
-      'INVALID_ARGUMENT',
-      `${field}: must be a timestamp with a time zone, such as 2026-11-22T18:18:05Z`,
-    )
-  return ms
+  const ms = parseInstant(text)
+  if (ms !== null) return ms
+  const expected = 'a timestamp with a time zone, such as 2026-11-22T18:18:05Z, whose date and time exist'
+  throw invalidArgument(`${field}: must be ${expected}, not ${describe(text)}`)
 }
 
 async function sendPage(
