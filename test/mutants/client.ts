@@ -69,14 +69,14 @@ export const clientMutants: readonly Mutant[] = [
   {
     name: 'client: a fence accepts the fencing token just below the highest',
     violates: 'a fence rejects every fencing token below the highest it has seen',
-    find: 'checkedStored(resource, value)))\n      if (grant.token < highest) throw',
-    replace: 'checkedStored(resource, value)))\n      if (grant.token < highest - 1) throw',
+    find: 'Math.max(...stored)\n      if (grant.token < highest) throw',
+    replace: 'Math.max(...stored)\n      if (grant.token < highest - 1) throw',
     tests: ['test/client/fence.test.ts'],
   },
   {
     name: 'client: a fence hides shared grants from exclusive ones',
     violates: 'a fence rejects an exclusive token below that of any holder it has seen',
-    find: 'if (anySlot !== null) await store.raise(anySlot, grant.token)',
+    find: 'if (anySlot !== null) await raise(store, anySlot, grant.token)',
     replace: '',
     tests: ['test/client/fence.test.ts'],
   },
