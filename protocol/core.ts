@@ -26,6 +26,7 @@ export * from './validate/text.js'
 export * from './wire/frame.js'
 export * from './wire/request-frames.js'
 export {
+  ACKNOWLEDGE_REVISION,
   ALLOWANCES_REVISION,
   CONTROLS_REVISION,
   FIRST_REVISION,

@@ -115,5 +115,8 @@ export const CLUSTER_EVENTS_FORMAT = 5
 /** Lets HTTP clients number their acquires and acknowledge the replies, with `Leasehold-Sequence`. */
 export const SEQUENCE_FORMAT = 6
 
+/** Lets a session acknowledge replies without a request, and exempt the record of a long wait from its ack mark. */
+export const ACKNOWLEDGE_FORMAT = 6
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -12,6 +12,7 @@ import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
 import type { LeadDeps } from '../lease/lead.js'
 import { RevocationTracker } from '../lease/revocation-tracker.js'
+import { Acknowledger } from '../rpc/acknowledger.js'
 import { PendingCalls } from '../rpc/pending-calls.js'
 import { fetchClusterTime } from '../rpc/request.js'
 import { RetryController } from '../rpc/retry-controller.js'
@@ -134,6 +135,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
   const base = { clocks, timeline, wheel, session, connections, retryController, stats }
   const calls: PendingCalls = new PendingCalls({ ...base, attemptMs, criticality, fetchTime })
   const rpc = { ...base, calls, timeoutMs }
+  session.listener = new Acknowledger(rpc)
 
   // Leases
   const grants = new GrantTable()

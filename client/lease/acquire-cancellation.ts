@@ -12,10 +12,12 @@ import type { Mark } from '../time/validity.js'
 const CANCEL_MS = 5_000
 /** The cluster rejects a request of this age as STALE, so there is nothing left to cancel. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
+const RETRY_MS = 1_000
 const PENDING_MAX = 65_536
 
 export interface AcquireCancellationDeps extends RequestDeps {
   readonly timeline: Timeline
+  readonly connections: { readonly open: boolean }
 }
 
 interface PendingCancel {
@@ -27,6 +29,7 @@ interface PendingCancel {
 export class AcquireCancellations {
   readonly #deps: AcquireCancellationDeps
   readonly #pending = new Map<number, PendingCancel>()
+  #retryScheduled = false
 
   constructor(deps: AcquireCancellationDeps) {
     this.#deps = deps
@@ -55,11 +58,23 @@ export class AcquireCancellations {
     pending.inFlight = true
     const failed = () => {
       pending.inFlight = false
+      this.#scheduleRetry()
     }
     const answered = () => this.#forget(pending)
     const fields = () => encodeRequest(LEASE_OPS.cancelWait, { key: pending.seq })
     const call = new CallbackCall({ op: OP.cancelWait, keepAlive, fields, answered, failed })
     calls.submit(call, clocks.monotonicMs() + CANCEL_MS)
+  }
+
+  /** A connection that stays open would otherwise never resend them. */
+  #scheduleRetry(): void {
+    const { clocks, connections } = this.#deps
+    if (this.#retryScheduled || !connections.open) return
+    this.#retryScheduled = true
+    clocks.after(RETRY_MS, () => {
+      this.#retryScheduled = false
+      if (connections.open) this.opened()
+    })
   }
 
   #forget(pending: PendingCancel): void {

@@ -2,8 +2,8 @@
  * The client's session, which outlives connections: its id, the sequence numbers of its writes, and the last known
  * cluster time. The three form a write's request token, by which the cluster deduplicates retries.
  *
- * Invariants: no sequence number is used twice, and `lowest` never passes a request whose outcome is still open,
- * except a queued unlimited wait, whose record the cluster keeps regardless.
+ * Invariants: no sequence number is used twice, and `lowest` passes a request whose outcome is still open only if the
+ * cluster keeps its record regardless: because it has agreed to (acknowledger.ts), or for a queued unlimited wait.
  */
 
 import { LIMITS } from '@leasehold/protocol/core'
@@ -14,12 +14,28 @@ import type { Mark } from '../time/validity.js'
 const KNOWN_MS_MAX = LIMITS.retentionMs / 2
 
 /**
- * `lowest` passes an unlimited wait that is this many requests behind, plus some for each such wait. Its record then
- * stays for the whole retention period, so the waits of a busy queue, which end in turn, are not passed.
+ * An open request is a straggler once this many later ones have finished, plus some for each open request. Passing it
+ * costs two commands, so the waits of a busy queue, which end in turn, are not stragglers.
+ */
+const STRAGGLER_AFTER = { requests: 64, perOpen: 4 } as const
+
+/**
+ * On format 5, `lowest` can pass only unlimited waits: those that are this many requests behind, plus some for each
+ * such wait. The record then stays for the whole retention period.
  */
 const PASS_AFTER = { requests: 1_000, perWait: 10 } as const
 
+export interface SessionListener {
+  /** There are stragglers. */
+  lagging(): void
+  /** This request has finished. */
+  finished(seq: number): void
+  /** No request is open, and the cluster still has the records of several. */
+  idle(): void
+}
+
 export class Session {
+  listener: SessionListener | null = null
   /** 16 bytes, as 32 lower-case hex digits. */
   readonly id: string
   /** Seeds the jitter. */
@@ -27,6 +43,8 @@ export class Session {
   readonly #timeline: Timeline
   #next = 1
   #lowest = 1
+  /** `lowest` as of the latest request or acknowledgment. */
+  #reported = 1
   readonly #unanswered = new Set<number>()
   /** The unlimited waits that are queued, including those that `lowest` has passed. */
   readonly #passable = new Set<number>()
@@ -53,7 +71,36 @@ export class Session {
     this.#unanswered.add(seq)
     const passBelow = seq - PASS_AFTER.requests - PASS_AFTER.perWait * this.#passable.size
     while (this.#lowest < passBelow && this.#passable.has(this.#lowest)) this.#acknowledge(this.#lowest)
+    this.#reported = this.#lowest
+    if (this.#isStraggler(this.#lowest, 0)) this.listener?.lagging()
     return seq
+  }
+
+  /** The oldest open requests that hold back the records of too many finished ones. */
+  stragglers(countMax: number): number[] {
+    const found: number[] = []
+    for (const seq of this.#unanswered) {
+      if (found.length === countMax || !this.#isStraggler(seq, found.length)) break
+      found.push(seq)
+    }
+    return found
+  }
+
+  /** `rank` is the number of open requests before this one. */
+  #isStraggler(seq: number, rank: number): boolean {
+    const open = this.#unanswered.size - rank
+    return this.#next - seq - open > STRAGGLER_AFTER.requests + STRAGGLER_AFTER.perOpen * open
+  }
+
+  /** Moves `lowest` past a request whose record the cluster has agreed to keep. */
+  pass(seq: number): void {
+    this.#acknowledge(seq)
+  }
+
+  /** Returns `lowest`, for an acknowledgment. */
+  reportLowest(): number {
+    this.#reported = this.#lowest
+    return this.#lowest
   }
 
   /** Lets `lowest` pass this request. Otherwise the records of later ones would pile up to the principal's limit. */
@@ -65,6 +112,8 @@ export class Session {
   answered(seq: number): void {
     this.#passable.delete(seq)
     this.#acknowledge(seq)
+    this.listener?.finished(seq)
+    if (this.#unanswered.size === 0 && this.#lowest - this.#reported > 1) this.listener?.idle()
   }
 
   #acknowledge(seq: number): void {

@@ -48,6 +48,8 @@ export const OP = {
   keyAnchorSet: 44,
   keyGrant: 45,
   quotaUsage: 46,
+  acknowledge: 47,
+  keepRecord: 48,
 } as const
 
 /** Operations that only members append to the log. */
@@ -91,6 +93,8 @@ export const CHANGES: ReadonlySet<number> = new Set([
   OP.usageTake,
   OP.usageAdjust,
   OP.keyAnchorSet,
+  OP.acknowledge,
+  OP.keepRecord,
 ])
 
 export const WORK_CLASSES = {
@@ -139,6 +143,8 @@ export const WORK_CLASSES = {
   [OP.keyAnchorSet]: 4,
   [OP.keyGrant]: 4,
   [OP.quotaUsage]: 6,
+  [OP.acknowledge]: 2,
+  [OP.keepRecord]: 2,
 } as const
 
 // biome-ignore format: one line for each function
@@ -358,6 +364,14 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'op principal scope key': {
     toArray: (o) => [o.op, o.principal, o.scope, o.key],
     toObject: (v) => ({ op: v[0], principal: v[1], scope: v[2], key: v[3] }),
+  },
+  'op principal scope key keep': {
+    toArray: (o) => [o.op, o.principal, o.scope, o.key, o.keep],
+    toObject: (v) => ({ op: v[0], principal: v[1], scope: v[2], key: v[3], keep: v[4] }),
+  },
+  'op principal scope lowest': {
+    toArray: (o) => [o.op, o.principal, o.scope, o.lowest],
+    toObject: (v) => ({ op: v[0], principal: v[1], scope: v[2], lowest: v[3] }),
   },
   'op principal takenAtMs': {
     toArray: (o) => [o.op, o.principal, o.takenAtMs],

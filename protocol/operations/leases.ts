@@ -2,10 +2,10 @@
 import type { ClusterMs, WaiterId } from '../brands.js'
 import { checkRequestKey, checkSeq } from '../codec/layout.js'
 import { listOf, nested, omittedIf, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
-import { FIRST_FORMAT, SLOTS_FORMAT, WAIT_FOREVER_FORMAT } from '../formats.js'
+import { ACKNOWLEDGE_FORMAT, FIRST_FORMAT, SLOTS_FORMAT, WAIT_FOREVER_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { checkString } from '../validate/checks.js'
-import { GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
+import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
 import { flag, integer, NAME, natural, nullable, scalar, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
 import { command, query } from './operation.js'
 
@@ -110,6 +110,18 @@ const BY_HOLDER = {
   sessions: true,
 } as const
 
+/** What a session does to its own idempotency records. */
+const ON_RECORDS = {
+  format: ACKNOWLEDGE_FORMAT,
+  workClass: 'release',
+  permissions: null,
+  requestToken: null,
+  growth: null,
+  sessions: true,
+} as const
+const SESSION_SCOPE = { ...text("The scope of the session's request tokens"), from: 'caller' } as const
+const SEQ = integer(1, Number.MAX_SAFE_INTEGER, "A sequence number of the session's requests")
+
 /** Whether an acquire joins the queue if the lease is held. */
 export const mayWait = (acquire: { readonly waitMs: number; readonly waitForever?: boolean }): boolean =>
   acquire.waitMs > 0 || acquire.waitForever === true
@@ -194,6 +206,15 @@ export const LEASE_OPS = {
     requestToken: null,
     growth: null,
     sessions: true,
+  }),
+  /** Raises the ack mark, as a request token with this `lowest` would. */
+  acknowledge: command({ ...ON_RECORDS, number: 47, fields: { scope: SESSION_SCOPE, lowest: SEQ }, reply: EMPTY }),
+  /** Keeps a request's record even if the ack mark passes it. With `keep` false, acknowledges that request. */
+  keepRecord: command({
+    ...ON_RECORDS,
+    number: 48,
+    fields: { scope: SESSION_SCOPE, key: SEQ, keep: flag('Whether the request is still open') },
+    reply: reply({ matched: flag('Whether the request has a record') }),
   }),
   get: query({
     number: 16,

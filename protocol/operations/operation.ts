@@ -72,8 +72,9 @@ export type Operation = CommandOperation | QueryOperation | (Logged & { readonly
  *
  * - Client library: `scope` is `s:` and the session ID in hex; `key` is a sequence number from 1.
  * - HTTP with Idempotency-Key: `scope` is `p:` and the principal; `key` is the header; `lowest` is 0.
- * - HTTP wait without that header: `scope` is `m:` and a random hex ID of the server process; `key` is that process's
- *   sequence number; `lowest` is tracked per principal.
+ * - HTTP with Leasehold-Sequence: `scope` is `h:` and its ID; `key` and `lowest` are its numbers.
+ * - HTTP wait with neither: `scope` is `m:`, a random hex ID of the server process, and a number that no other open wait
+ *   of the principal has; `key` and `lowest` are that process's sequence number.
  */
 export interface RequestToken {
   readonly scope: string

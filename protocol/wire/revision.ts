@@ -23,8 +23,11 @@ export const ALLOWANCES_REVISION = 3
 /** Adds the counts of locally decided takes to draws, and lets a client mark which denials are final. */
 export const TAKE_COUNTS_REVISION = 3
 
+/** Adds `acknowledge` and `keepRecord`. */
+export const ACKNOWLEDGE_REVISION = 4
+
 /** The newest revision that this release speaks. */
-export const REVISION = WAITING_TAKES_REVISION
+export const REVISION = ACKNOWLEDGE_REVISION
 
 /** The revision of a session, given the header that the client sent. */
 export function negotiateRevision(offered: unknown): number {

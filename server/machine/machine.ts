@@ -38,6 +38,7 @@ import { type ElectionView, recordLeader } from './cluster/changes.js'
 import type { ClusterEvent } from './cluster/cluster-events.js'
 import type { MemberView } from './cluster/members.js'
 import { accessChange } from './commands/access.js'
+import { acknowledge, keepRecord } from './commands/acknowledge.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { keyAnchorSet, usageAdjust, usageOf, usageTake } from './commands/allowances.js'
@@ -481,6 +482,10 @@ export class Machine {
   get recordCount(): number {
     return this.#state.records.size + this.#state.scopes.size
   }
+  /** Their estimated heap size, which is part of `stateBytes`. */
+  get recordBytes(): number {
+    return this.#state.records.bytes + this.#state.scopes.bytes
+  }
   /** What is stored for a request token: its record, only its session's ack mark, or nothing. */
   idempotencyState(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
     const found = this.#state.scopes.find(principal, scope)
@@ -508,6 +513,10 @@ function execute(state: State, command: Command): Reply {
       return revoke(state, command)
     case OP.cancelWait:
       return cancelWait(state, command)
+    case OP.acknowledge:
+      return acknowledge(state, command)
+    case OP.keepRecord:
+      return keepRecord(state, command)
     case OP.quotaSet:
       return quotaSet(state, command)
     case OP.quotaDelete:

@@ -12,6 +12,8 @@ export type GaugeName =
   | 'heap_limit_bytes'
   | 'state_bytes'
   | 'state_budget_bytes'
+  | 'idempotency_records'
+  | 'idempotency_bytes'
   | 'usage_keys'
   | 'usage_bytes'
   | 'usage_budget_bytes'

@@ -180,6 +180,8 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   shardGet: [[['x', 't'], 'pool:read']],
   poolWatch: [[['x'], 'pool:read']],
   cancelWait: [[[9]]],
+  acknowledge: [[[9]]],
+  keepRecord: [[[9, true]]],
   cancelTake: [[[9]]],
   unwatch: [[[1]]],
   poolUnwatch: [[[1]]],

@@ -1,5 +1,5 @@
 /** Tests Leasehold-Sequence and Leasehold-Format on in-memory members, in simulated time. */
-import { FORMATS, LIMITS } from '@leasehold/protocol'
+import { FORMATS } from '@leasehold/protocol'
 import { createHttp } from '@leasehold/server/http'
 import { silent } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
@@ -31,6 +31,13 @@ async function start(t: Test, options: Partial<ReplicaOptions> = {}) {
   return {
     cluster,
     members,
+    restart: async (at: number, restarted: Partial<ReplicaOptions> = {}) => {
+      await cluster.until(apps[at]!.close())
+      await members[at]!.stop()
+      await members[at]!.start(restarted)
+      await cluster.ready()
+      apps[at] = await serve(members[at]!)
+    },
     open,
     send,
     acquire,
@@ -45,7 +52,7 @@ async function start(t: Test, options: Partial<ReplicaOptions> = {}) {
 }
 
 t.test('a retry is replayed until it is acknowledged, and then never executed', async (t) => {
-  const { cluster, acquire, cancel, release, state } = await start(t)
+  const { acquire, cancel, release, state } = await start(t)
   const first = await acquire(`${A}:1:1`, 'x')
   t.match(first, { status: 200, format: String(FORMATS.max), replayed: false })
   t.match(await acquire(`${A}:1:1`, 'x', {}, {}, 1), { token: first.token, replayed: true })
@@ -57,11 +64,7 @@ t.test('a retry is replayed until it is acknowledged, and then never executed', 
   t.match(await acquire(`${A}:2:2`, 'x', { ttlMs: 3_600_000 }), { token: second.token, replayed: true })
   t.equal(state().recordCount, 2, 'one record and the ack mark')
   await release('x', second.token)
-  await cluster.advance(LIMITS.retentionMs - 5_000)
-  t.match(await acquire(`${A}:1:1`, 'x'), STALE, 'for the whole retention period')
-  await cluster.advance(10_000)
-  t.match(await acquire(`${A}:3:3`, 'x'), { status: 200 }, 'an ID that has expired can be used again')
-  t.match(await acquire(`${A}:2:2`, 'x'), STALE)
+  t.match(await acquire(`${A}:1:1`, 'x'), STALE, 'even if the lease is free')
 })
 
 t.test('LOWEST acknowledges only the requests below it, of its own ID and principal', async (t) => {
@@ -134,4 +137,44 @@ t.test('the header is rejected while the cluster holds format 5', async (t) => {
   t.match(await cancel(`${A}:1:1`, 'x'), pending)
   t.equal(state().recordCount, 0)
   t.match(await hold('x'), { status: 200, format: '5' })
+})
+
+t.test('a long wait without either header holds back no record of later waits', async (t) => {
+  const { cluster, open, send, hold, release, state } = await start(t, { holdFormat: 5 })
+  const { token } = await hold('x')
+  const long = open(0, 'PUT', 'leases/x', {}, { holder: 'h', waitMs: 60_000 })
+  await cluster.waitFor('it waits', () => state().waiterCount === 1)
+  for (let n = 0; n < 20; n++) await send(0, 'PUT', `leases/n${n}`, {}, { holder: 'h', waitMs: 1_000 })
+  t.equal(state().recordCount, 4, 'two scopes, each with a mark and a record')
+  await release('x', token)
+  t.match(await cluster.until(long), { status: 202 })
+})
+
+t.test('at the limit, a member that has not applied the first attempt does not reject its retry', async (t) => {
+  const { cluster, members, acquire } = await start(t, { dedupRecordsMax: 2 })
+  for (const sequence of ['1:1', '2:2']) await acquire(`${A}:${sequence}`, sequence)
+  await cluster.advance(50)
+  t.match(await acquire(`${B}:1:1`, 'new'), { code: 'LIMIT_REACHED', detail: /Leasehold-Sequence/ })
+  cluster.network.swallow = ({ to }) => to === members[0]!.peer
+  const { token } = await acquire(`${A}:3:3`, 'x', {}, {}, 2)
+  cluster.time.after(20, () => (cluster.network.swallow = () => false))
+  t.match(await acquire(`${A}:3:2`, 'x'), { status: 200, token, replayed: true })
+})
+
+t.test('a rolling upgrade allows the header after the last member, even at a member that lags', async (t) => {
+  const { cluster, restart, members, acquire, hold } = await start(t, { holdFormat: 5 })
+  const pending = { code: 'UPGRADE_PENDING', format: '5' }
+  await restart(0)
+  await restart(2)
+  t.match(await acquire(`${A}:1:1`, 'x'), pending)
+  if (cluster.leader === members[1]) await restart(1, { holdFormat: 5 })
+  const [lagging, leading] = cluster.leader === members[0] ? [2, 0] : [0, 2]
+  cluster.network.swallow = ({ to }) => to === members[lagging]!.peer
+  members[1]!.kill()
+  await members[1]!.start()
+  await cluster.waitFor('the format rises', () => cluster.leader.replica.state.format === FORMATS.max)
+  const { token } = await acquire(`${A}:1:1`, 'x', {}, {}, leading)
+  cluster.time.after(20, () => (cluster.network.swallow = () => false))
+  t.match(await acquire(`${A}:1:1`, 'x', {}, {}, lagging), { status: 200, format: '5', token, replayed: true })
+  t.match(await hold('y'), { format: String(FORMATS.max) })
 })

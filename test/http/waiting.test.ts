@@ -251,7 +251,7 @@ t.test('the server generates a request token for a wait that has none, and uses 
   await t.rejects(left)
   await submitted(2)
   const [acquire, cancel] = replica.submitted.map(({ command }) => command as CommandWithToken)
-  t.match(acquire, { op: OP.acquire, request: { scope: /^m:[0-9a-f]{32}$/, key: 1, lowest: 1, knownMs: 5_000 } })
+  t.match(acquire, { op: OP.acquire, request: { scope: /^m:[0-9a-f]{32}\.0$/, key: 1, lowest: 1, knownMs: 5_000 } })
   const { scope } = acquire!.request
   t.match(cancel, { op: OP.cancelWait, principal: 'tester', scope, key: 1 })
   t.equal(replica.detached.length, 1, 'the request is detached from the replica')
@@ -264,15 +264,16 @@ t.test('the server generates a request token for a wait that has none, and uses 
     t.equal((await waiting).status, 409)
     return request
   }
-  t.match(await answerAll('tester'), { scope, key: 2, lowest: 1 }, 'unanswered until its cancel succeeds')
-  t.match(await answerAll('other'), { scope, key: 3, lowest: 3 }, 'lowest is tracked per principal')
+  const second = scope.replace(/0$/, '1')
+  t.match(await answerAll('tester'), { scope: second, key: 2, lowest: 2 }, 'open until its cancel succeeds')
+  t.match(await answerAll('other'), { scope, key: 3, lowest: 3 }, 'scopes are counted per principal')
   replica.answer(ERRORS.OVERLOADED.wire, ['busy', 5], 1)
-  t.match(await answerAll('tester'), { key: 4, lowest: 1 }, 'still unanswered after a rejected cancel')
+  t.match(await answerAll('tester'), { scope: second, key: 4, lowest: 4 }, 'a failed cancel holds back no other record')
   clock.advance(1_000)
   await submitted(6)
   t.match(replica.submitted[5]!.command, { op: OP.cancelWait, scope, key: 1 }, 'the cancel is retried')
   replica.answer(OK, [], 5)
-  t.match(await answerAll('tester'), { key: 5, lowest: 5 })
+  t.match(await answerAll('tester'), { scope, key: 5, lowest: 5 })
 })
 
 t.test('a wait without an Idempotency-Key is canceled if its outcome is unknown', async (t) => {

@@ -1,6 +1,6 @@
 /**
- * The bytes of formats 2 to 5, for every request, log record and reply. A release wrote or accepted each vector in
- * golden.json. If one fails, fix the product: a vector never changes.
+ * The bytes of formats 2 to 6, for every request, log record and reply. A release wrote or accepted each vector in
+ * golden.json up to format 5. If one fails, fix the product: a vector never changes.
  */
 import { readFileSync } from 'node:fs'
 import * as protocol from '@leasehold/protocol'
@@ -64,14 +64,15 @@ t.test('replies', async (t) => {
   }
 })
 
-t.test('every operation of a released format has vectors', async (t) => {
+t.test('the request token of a Leasehold-Sequence', async (t) => {
+  const id = '0123456789abcdef'
+  t.strictSame(protocol.parseSequence(`${id}:7:3`), { scope: `h:${id}`, key: 7, lowest: 3 })
+  t.strictSame(protocol.parseSequence(`${id}:7:1`), { scope: `h:${id}`, key: 7, lowest: 0 })
+})
+
+t.test('every operation has vectors', async (t) => {
   const lacking = (operations: typeof declared, vectors: readonly Vector[]) =>
-    operations
-      .filter(
-        ([name, one]) =>
-          !('format' in one && one.format > 5) && !vectors.some((v) => (v.operation ?? v.reply) === name),
-      )
-      .map(([name]) => name)
+    operations.filter(([name]) => !vectors.some((v) => (v.operation ?? v.reply) === name)).map(([name]) => name)
   const logged = declared.filter(([, { kind }]) => kind !== 'query')
   t.strictSame(lacking(logged, golden.records), [])
   t.strictSame(lacking(overSessions, golden.requests), [])

@@ -1,11 +1,13 @@
 /** With `--hold-format`, this version writes only what the release of that format wrote, so a rollback stays open. */
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
+import { createClient } from '@leasehold/client'
 import { backupChunks } from '#server/storage/restore/backup.js'
 import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
 import t, { type Test } from '#tap'
 import { inProcess, scratch, serving } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { HANG_MS } from '../support/until.js'
 import { servingAtMidMonth } from './clock.js'
 import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
@@ -42,6 +44,20 @@ async function requiredParts(file: string): Promise<string[]> {
   return [...parts]
 }
 
+/** Sends what would write the commands and rows of format 6. */
+async function tryFormat6(t: Test, url: string, format: number): Promise<void> {
+  const authorization = `Bearer ${ADMIN_KEY}`
+  const headers = { authorization, 'leasehold-sequence': '0123456789abcdef:2:2' }
+  const response = await fetch(`${url}/v1/leases/early/cancel`, { method: 'POST', headers })
+  t.match([await response.json(), response.headers.get('leasehold-format')], [{ code: 'UPGRADE_PENDING' }, `${format}`])
+  await using client = createClient({ endpoints: [url], credential: ADMIN_KEY, timeout: HANG_MS })
+  const held = await client.acquire('early', { ttl: DAY_MS })
+  const waiting = client.withLease('early', { wait: '1h' }, () => {})
+  for (let count = 0; count < 80; count++) await client.withLease('short', {}, () => {})
+  await Promise.all([held.release(), waiting])
+  t.ok(client.stats().refusals.UPGRADE_PENDING, 'the client asked to keep the record of its wait')
+}
+
 for (const format of [2, 3] as const) {
   t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
     const released = new ReleasedData(format)
@@ -68,6 +84,7 @@ for (const format of [4, 5] as const) {
     const { url, data, child, done } = await servingAtMidMonth(t, ['--hold-format', String(format)])
     for (const step of [enableAccess, runPools, useKeys, useControls]) await step(url)
     if (format === 5) await useAllowances(url).then(() => useFormat5Changes(url))
+    await tryFormat6(t, url, format)
     await runWorkload(url, 0)
     t.equal((await cli(url, 'backup', file)).code, 0)
     child.kill('SIGTERM')

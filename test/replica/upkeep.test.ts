@@ -430,6 +430,8 @@ t.test('stages are reported once per batch', async (t) => {
     'date_jump_seconds',
     'disk_low',
     'history_missing_events',
+    'idempotency_bytes',
+    'idempotency_records',
     'leases',
     'log_entries',
     'state_budget_bytes',

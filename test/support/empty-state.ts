@@ -27,6 +27,7 @@ export class EmptyState implements AppliedState {
   waitingSinceS: AppliedState['waitingSinceS'] = () => 0
   waiterCount = 0
   recordCount = 0
+  recordBytes = 0
   stateBytes = 0
   tombstonesSize = { rows: 0, bytes: 0 }
   idempotencyState: AppliedState['idempotencyState'] = () => 'nothing'

@@ -1,9 +1,9 @@
 /**
  * Generates request tokens for waiting acquires that have no Idempotency-Key, so that they can be canceled.
  *
- * The process acts like a client session: it has an unguessable scope, numbers its requests, and reports the lowest
- * unanswered number of each principal so that the cluster can forget earlier ones. An abandoned request counts as
- * unanswered until its cancel succeeds. Otherwise a grant that raced the cancel could no longer be found and released.
+ * Each open request of a principal has a scope to itself, which a later request reuses and thereby acknowledges. So a
+ * long wait holds back no other record. An abandoned request keeps its scope until its cancel succeeds. Otherwise a
+ * grant that raced the cancel could no longer be found and released.
  */
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
 import { type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
@@ -20,9 +20,10 @@ const FORGET_MS = LIMITS.retentionMs + 60_000
 export class GeneratedRequestIds {
   readonly #intake: Intake
   readonly #deadlineMs: number
-  readonly #scope: string
-  /** Unanswered request numbers by principal, ascending. No set is empty. */
-  readonly #unanswered = new Map<string, Set<number>>()
+  /** Unguessable, and unique to this process. */
+  readonly #prefix: string
+  /** The scopes of each principal that has an open request: how many were handed out, and which are free again. */
+  readonly #scopes = new Map<string, { count: number; readonly free: string[] }>()
   /** Failed cancels, in the order of their last attempt. */
   readonly #retryQueue = new Set<CancelAttempt>()
   #lastKey = 0
@@ -30,33 +31,29 @@ export class GeneratedRequestIds {
   constructor(intake: Intake, random: Random, deadlineMs: number) {
     this.#intake = intake
     this.#deadlineMs = deadlineMs
-    this.#scope = `m:${Buffer.from(random.bytes(SCOPE_BYTES)).toString('hex')}`
+    this.#prefix = `m:${Buffer.from(random.bytes(SCOPE_BYTES)).toString('hex')}`
   }
 
-  /** Returns the token for a new request, which stays unanswered until `complete` or a successful `cancel`. */
+  /** Returns the token for a new request, which stays open until `complete` or a successful `cancel`. */
   open(principal: string, knownMs: ClusterMs): RequestToken {
     const key = ++this.#lastKey
-    let unanswered = this.#unanswered.get(principal)
-    if (unanswered === undefined) {
-      unanswered = new Set()
-      this.#unanswered.set(principal, unanswered)
+    let scopes = this.#scopes.get(principal)
+    if (scopes === undefined) {
+      scopes = { count: 0, free: [] }
+      this.#scopes.set(principal, scopes)
     }
-    unanswered.add(key)
-    const [lowest = key] = unanswered
-    return { scope: this.#scope, key, lowest, knownMs }
+    return { scope: scopes.free.pop() ?? `${this.#prefix}.${scopes.count++}`, key, lowest: key, knownMs }
   }
 
-  /** Marks the request as answered. */
-  complete(principal: string, key: number | string): void {
-    const unanswered = this.#unanswered.get(principal)
-    if (unanswered === undefined) return
-    unanswered.delete(key as number)
-    if (unanswered.size === 0) this.#unanswered.delete(principal)
+  /** Marks the request as answered. Call it once. */
+  complete(principal: string, { scope }: RequestToken): void {
+    const scopes = this.#scopes.get(principal)!
+    if (scopes.free.push(scope) === scopes.count) this.#scopes.delete(principal)
   }
 
   /** Cancels an abandoned request: removes it from the lease's queue, or releases a grant that raced the cancel. */
-  cancel(principal: string, key: number | string): void {
-    this.#send(new CancelAttempt(this, principal, key, this.#intake.clock.monotonicMs() + FORGET_MS))
+  cancel(principal: string, token: RequestToken): void {
+    this.#send(new CancelAttempt(this, principal, token, this.#intake.clock.monotonicMs() + FORGET_MS))
   }
 
   /** Retries failed cancels. Called about once a second. */
@@ -66,7 +63,7 @@ export class GeneratedRequestIds {
     for (const cancel of [...this.#retryQueue]) {
       if (left-- === 0) return
       this.#retryQueue.delete(cancel)
-      if (cancel.forgetMs <= nowMs) this.complete(cancel.principal, cancel.key)
+      if (cancel.forgetMs <= nowMs) this.complete(cancel.principal, cancel.token)
       else this.#send(cancel)
     }
   }
@@ -76,17 +73,18 @@ export class GeneratedRequestIds {
     const [oldest] = this.#retryQueue
     if (oldest !== undefined && this.#retryQueue.size >= RETRY_QUEUE_MAX) {
       this.#retryQueue.delete(oldest)
-      this.complete(oldest.principal, oldest.key)
+      this.complete(oldest.principal, oldest.token)
     }
     this.#retryQueue.add(cancel)
   }
 
   #send(cancel: CancelAttempt): void {
-    const { principal, key } = cancel
-    const dispatcher = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
+    const { principal } = cancel
+    const { scope, key } = cancel.token
+    const dispatcher = new RequestDispatcher(this.#intake, { principal, scope }, cancel, { quiet: true })
     dispatcher.beginFrame()
     const header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: this.#deadlineMs }
-    dispatcher.submit({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
+    dispatcher.submit({ op: OP.cancelWait, principal, scope, key }, header)
     dispatcher.endFrame()
   }
 }
@@ -94,18 +92,18 @@ export class GeneratedRequestIds {
 class CancelAttempt implements ReplySink {
   readonly #ids: GeneratedRequestIds
   readonly principal: string
-  readonly key: number | string
+  readonly token: RequestToken
   readonly forgetMs: number
 
-  constructor(ids: GeneratedRequestIds, principal: string, key: number | string, forgetMs: number) {
+  constructor(ids: GeneratedRequestIds, principal: string, token: RequestToken, forgetMs: number) {
     this.#ids = ids
     this.principal = principal
-    this.key = key
+    this.token = token
     this.forgetMs = forgetMs
   }
 
   answer(_id: number, _attempt: number, code: number): void {
-    if (code === OK) this.#ids.complete(this.principal, this.key)
+    if (code === OK) this.#ids.complete(this.principal, this.token)
     else this.#ids.scheduleRetry(this)
   }
 

@@ -361,8 +361,8 @@ class PendingRequest implements ReplySink {
   /** Cancels the request if it has no final result: the client does not know the token, so it cannot retry. */
   #releaseGeneratedToken(generatedIds: GeneratedRequestIds, result: CommandResult | null): void {
     const { principal, request } = this.#operation as Acquire
-    if (result === null || !isFinalForCluster(result)) generatedIds.cancel(principal, request!.key)
-    else generatedIds.complete(principal, request!.key)
+    if (result === null || !isFinalForCluster(result)) generatedIds.cancel(principal, request!)
+    else generatedIds.complete(principal, request!)
   }
 }
 

@@ -61,6 +61,8 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   heap_limit_bytes: 'Heap limit for long-lived objects (--max-old-space-size)',
   state_bytes: 'Estimated heap size of the replicated state',
   state_budget_bytes: 'Smallest memory budget of any member; above it, writes that grow the state are rejected',
+  idempotency_records: 'Idempotency records and ack marks, cluster-wide; flat under a steady load',
+  idempotency_bytes: 'Estimated heap size of those records, which is part of the replicated state',
   usage_keys: 'Keys that have usage of an allowance',
   usage_bytes: 'Estimated memory that the usage of allowances takes',
   usage_budget_bytes: 'Smallest memory budget for usage of any member; above it, takes for new keys are rejected',

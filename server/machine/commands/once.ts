@@ -60,7 +60,7 @@ export function tooManyRecords({ limits }: State, principal: string): Reply {
 }
 
 /** A new mark is not stored if the principal is at its limit. The request is still checked against its own mark. */
-function raiseMark(state: State, principal: string, request: RequestToken): void {
+export function raiseMark(state: State, principal: string, request: Pick<RequestToken, 'scope' | 'lowest'>): void {
   const before = state.scopes.find(principal, request.scope)
   const mark = before === null ? 0 : state.scopes.lowestOf(before)
   if (request.lowest <= mark) return
@@ -68,11 +68,14 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   const scope = before ?? state.scopes.open(principal, request.scope)
   // The session has acknowledged these requests, so it no longer waits for their replies.
   const unlimited = isSequenceScope(scope.name) ? null : state.waiters
-  for (const id of state.records.dropBelow(scope, mark, request.lowest, unlimited)) {
-    state.waiters.remove(state.waiters.get(id)!)
-    state.settle(id, staleReply())
-  }
+  for (const id of state.records.dropBelow(scope, mark, request.lowest, unlimited)) removeWaiter(state, id)
   state.scopes.raise(scope, request.lowest)
+}
+
+/** Removes the waiter of an acknowledged request. */
+export function removeWaiter(state: State, id: number): void {
+  state.waiters.remove(state.waiters.get(id)!)
+  state.settle(id, staleReply())
 }
 
 function isStale(state: State, scope: Scope | null, request: RequestToken): boolean {

@@ -48,12 +48,14 @@ export interface RequestRecord extends Row, Linked<RequestRecord> {
   atMs: number
   /** The `sinceS` of an evicted waiter, which its retry keeps. Other records lack it, and pay nothing for it. */
   sinceS?: number
+  /** The ack mark does not drop it, because its request is still open. It expires like any other record. */
+  kept?: boolean
 }
 
 export const wasEvicted = ({ outcome }: RequestRecord): boolean =>
   outcome === OUTCOME.evicted || outcome === OUTCOME.displaced
 
-/** A namespace of request tokens: one session, or one HTTP principal. */
+/** A namespace of request tokens: a session, an HTTP principal or sequence, or a member's. */
 export interface Scope {
   readonly principal: Principal
   readonly name: string

@@ -17,6 +17,9 @@ interface WaiterDeadlines {
   isUnlimited(waiterId: number): boolean
 }
 
+/** The last field of a kept record's row. */
+const KEPT = 'kept'
+
 /** The expiry queue holds only records that have an outcome, oldest first. */
 export class RequestRecords extends ExpiringTable<RequestRecord> implements StoredTable<RequestRecord> {
   readonly name = 'records'
@@ -71,14 +74,19 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.dirtyRows.touch(record)
   }
 
+  setKept(record: RequestRecord, kept: boolean): void {
+    record.kept = kept
+    this.dirtyRows.touch(record)
+  }
+
   drop(record: RequestRecord): void {
     this.#remove(record)
     this.#scopes.removeIfUnused(record.scope)
   }
 
   /**
-   * Drops the records with keys in [from, mark), except those of unlimited waits if `table` is given. Returns the
-   * waiter ids of the queued ones, in key order.
+   * Drops the records with keys in [from, mark), except kept ones and, if `table` is given, those of unlimited waits.
+   * Returns the waiter ids of the queued ones, in key order.
    */
   dropBelow(scope: Scope, from: number, mark: number, table: WaiterDeadlines | null): number[] {
     const waiters: number[] = []
@@ -104,6 +112,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     const { key, digest, outcome, ref, holder, meta, order, atMs } = r
     const fields = [scope.principal.name, scope.name, key, digest, outcome, ref, holder, meta, order, atMs]
     if (wasEvicted(r) && r.sinceS) fields.push(r.sinceS)
+    if (r.kept) fields.push(KEPT)
     return fields
   }
   load(key: string, fields: readonly unknown[], saved: number): void {
@@ -116,7 +125,8 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     record.meta = reader.textOrNull()
     record.order = reader.int()
     record.atMs = reader.int()
-    if (wasEvicted(record) && reader.more) record.sinceS = reader.int()
+    if (wasEvicted(record) && reader.atNumber) record.sinceS = reader.int()
+    if (reader.skip(KEPT)) record.kept = true
     reader.done()
     record.saved = saved
     this.#add(record)
@@ -136,7 +146,8 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
   }
 
   #dropOne(record: RequestRecord | undefined, table: WaiterDeadlines | null, waiters: number[]): void {
-    if (record === undefined || (table !== null && record.outcome === OUTCOME.displaced)) return
+    if (record === undefined || record.kept === true) return
+    if (table !== null && record.outcome === OUTCOME.displaced) return
     if (record.outcome === OUTCOME.queued) {
       if (table?.isUnlimited(record.ref)) return
       waiters.push(record.ref)

@@ -45,6 +45,13 @@ export class FieldReader {
     return this.atText ? this.text() : this.int()
   }
 
+  /** Reads the next field only if it has this value. Returns whether it did. */
+  skip(value: string): boolean {
+    const found = this.#fields[this.#at] === value
+    if (found) this.#at++
+    return found
+  }
+
   /** Reads the optional field written by `formatField`. */
   format(): number {
     if (!this.more) return FIRST_FORMAT

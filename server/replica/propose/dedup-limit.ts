@@ -6,7 +6,9 @@
 import { type ClientCommand, type Command, OP } from '@leasehold/protocol'
 import type { AppliedState } from '../state-machine.js'
 
-export const DEDUP_LIMIT_REACHED = 'the cluster has reached its limit on idempotency records; nothing was executed'
+export const DEDUP_LIMIT_REACHED =
+  'the cluster has reached its limit on idempotency records; nothing was executed. A request with an Idempotency-Key ' +
+  'keeps its record for 10 minutes: send Leasehold-Sequence instead, and reuse each client for many calls'
 
 /** Whether the command would increase the number of idempotency records. */
 export function addsDedupRecord(state: Pick<AppliedState, 'idempotencyState'>, command: ClientCommand): boolean {

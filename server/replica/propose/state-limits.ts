@@ -89,7 +89,7 @@ export class StateLimits {
   /** Updates gauges and warnings. Called about once a second. */
   report(): void {
     const { machine, log, telemetry } = this.#deps
-    const { stateBytes, recordCount } = machine.current
+    const { stateBytes, recordCount, recordBytes } = machine.current
     const budgetBytes = this.#budget.bytes
     const reached = stateBytes >= budgetBytes
     // Only applying an entry drops expired records, and if every command is rejected there may be no other entry.
@@ -103,6 +103,8 @@ export class StateLimits {
     this.#warned = reached || (this.#warned && stateBytes >= 0.9 * budgetBytes)
     telemetry.gauge('state_bytes', stateBytes)
     telemetry.gauge('state_budget_bytes', budgetBytes)
+    telemetry.gauge('idempotency_records', recordCount)
+    telemetry.gauge('idempotency_bytes', recordBytes)
     this.usage.report()
   }
 

@@ -192,7 +192,7 @@ t.test('a temporary role is reported, kept by a run with other files, and delete
 })
 
 for (const holdFormat of [undefined, 4])
-  t.test(`a role that changes just before its write, at format ${holdFormat ?? 5}`, async (t) => {
+  t.test(`a role that changes just before its write, at format ${holdFormat ?? 'newest'}`, async (t) => {
     const { roles, applyRoles, replica, env, ok, writes } = await roleCluster(t, holdFormat ? { holdFormat } : {})
     await applyRoles({
       a: holds(['x/'], 'p'),

@@ -1,0 +1,88 @@
+/**
+ * Frees the session's idempotency records in the two cases in which the ack mark of its requests does not.
+ *
+ * - One request stays open while many later ones finish. The cluster is asked to keep its record, and only once it has
+ *   confirmed that does the mark pass the request. Its retries and its cancel therefore always find the record.
+ * - A burst of requests has finished, and none follows to acknowledge it. The process may be about to exit.
+ *
+ * Both need format 6, and are best effort: without them, records stay until the mark passes them or they expire.
+ */
+
+import { ACKNOWLEDGE_REVISION, LEASE_OPS } from '@leasehold/protocol/core'
+import type { LeaseholdError } from '../errors.js'
+import { NO_CONTEXT } from '../util/context.js'
+import type { RevisionDeps } from './older-member.js'
+import { ignore, type RequestDeps, type RequestSpec, sendRequest } from './request.js'
+import type { SessionListener } from './session.js'
+
+const OPTIONS = { timeoutMs: 5_000 } as const
+const KEEPS_IN_FLIGHT_MAX = 256
+/** How long nothing is sent after a failure. */
+const PAUSE_MS = { upgradePending: 10_000, other: 250 } as const
+/** Limits the acknowledgments of a client that sends one burst after another, each of which acknowledges the last. */
+const IDLE_ACKS = { everyMs: 1_000, burst: 8 } as const
+
+type Operation = typeof LEASE_OPS.acknowledge | typeof LEASE_OPS.keepRecord
+
+export class Acknowledger implements SessionListener {
+  readonly #deps: RequestDeps & RevisionDeps
+  /** Open requests whose records the cluster may be keeping. */
+  readonly #kept = new Set<number>()
+  #keepsInFlight = 0
+  #pausedUntilMs = Number.NEGATIVE_INFINITY
+  #nextIdleAckMs = Number.NEGATIVE_INFINITY
+
+  constructor(deps: RequestDeps & RevisionDeps) {
+    this.#deps = deps
+  }
+
+  lagging(): void {
+    if (this.#keepsInFlight > 0 || !this.#maySend()) return
+    for (const seq of this.#deps.session.stragglers(KEEPS_IN_FLIGHT_MAX)) void this.#keep(seq)
+  }
+
+  finished(seq: number): void {
+    if (this.#kept.size === 0 || !this.#kept.delete(seq)) return
+    void this.#send({ operation: LEASE_OPS.keepRecord, args: { key: seq, keep: false }, ok: ignore })
+  }
+
+  idle(): void {
+    const { clocks, session } = this.#deps
+    const nowMs = clocks.monotonicMs()
+    if (nowMs < this.#nextIdleAckMs || !this.#maySend()) return
+    const { everyMs, burst } = IDLE_ACKS
+    this.#nextIdleAckMs = Math.max(this.#nextIdleAckMs, nowMs - (burst - 1) * everyMs) + everyMs
+    void this.#send({ operation: LEASE_OPS.acknowledge, args: { lowest: session.reportLowest() }, ok: ignore })
+  }
+
+  #maySend(): boolean {
+    const { clocks, connections } = this.#deps
+    return connections.revision >= ACKNOWLEDGE_REVISION && clocks.monotonicMs() >= this.#pausedUntilMs
+  }
+
+  async #keep(seq: number): Promise<void> {
+    this.#kept.add(seq)
+    this.#keepsInFlight++
+    const args = { key: seq, keep: true }
+    const matched = await this.#send({ operation: LEASE_OPS.keepRecord, args, ok: (reply) => reply.matched })
+    this.#keepsInFlight--
+    // Without a record, the request has not been executed yet, and the mark would make it STALE.
+    if (matched === true) this.#deps.session.pass(seq)
+    else this.#pause(PAUSE_MS.other)
+    if (matched === 'unsupported') this.#kept.delete(seq)
+  }
+
+  /** Never rejects. The request belongs to no caller, and does not keep the process alive. */
+  #send<D extends Operation, T>(request: RequestSpec<D, T>): Promise<T | 'unsupported' | 'failed'> {
+    const send = () => sendRequest(this.#deps, OPTIONS, { ...request, keepAlive: false })
+    return NO_CONTEXT.runInAsyncScope(send).catch(({ code }: LeaseholdError) => {
+      if (code !== 'UPGRADE_PENDING') return 'failed'
+      this.#pause(PAUSE_MS.upgradePending)
+      return 'unsupported'
+    })
+  }
+
+  #pause(ms: number): void {
+    this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#deps.clocks.monotonicMs() + ms)
+  }
+}

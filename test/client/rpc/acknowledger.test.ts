@@ -1,0 +1,120 @@
+/** The number of idempotency records that the client leaves in a cluster, in virtual time. */
+import type { Client } from '@leasehold/client'
+import { OK, OP, QUEUED } from '@leasehold/protocol'
+import t, { type Test } from '#tap'
+import { MemoryCluster, virtualNetwork } from '../../support/memory-cluster.js'
+import { type MemoryMember, type ProcessPorts, raftEngine } from '../../support/memory-member.js'
+import { failure } from '../support/assertions.js'
+import { error, FakeWorld, requestTokenOf } from '../support/fake.js'
+
+const HOUR = { ttl: '1h' } as const
+
+async function start(t: Test, members: number, holdFormat?: number) {
+  const engine = (ports: ProcessPorts, member: MemoryMember) => raftEngine(ports, member, members)
+  const replica = holdFormat === undefined ? {} : { holdFormat }
+  const cluster = await new MemoryCluster({ engine, serve: true, replica }, virtualNetwork).start(members)
+  t.teardown(() => cluster.close())
+  const state = () => cluster.leader.replica.state
+  /** Takes short locks, 10 at a time. Resolves with the highest number of records. */
+  const lockMany = async (client: Client, count: number): Promise<number> => {
+    let most = 0
+    const work = async (_: unknown, worker: number) => {
+      for (let round = 0; round < count / 10; round++)
+        await client.withLease(`short/${worker}`, {}, () => (most = Math.max(most, state().recordCount)))
+    }
+    await cluster.until(Promise.all(Array.from({ length: 10 }, work)))
+    return most
+  }
+  return { cluster, state, lockMany, owner: cluster.client(), client: cluster.client() }
+}
+
+for (const holdFormat of [undefined, 5]) {
+  t.test(`long waits keep their places and can be canceled, at format ${holdFormat ?? 'newest'}`, async (t) => {
+    const { cluster, state, lockMany, owner, client } = await start(t, 3, holdFormat)
+    const held = await cluster.until(owner.acquire('x', HOUR))
+    const stop = new AbortController()
+    const order: string[] = []
+    const canceled = failure(client.acquire('x', { wait: '1h', signal: stop.signal }))
+    const waits = [
+      client.withLease('x', { wait: '1h' }, () => order.push('timed')),
+      client.withLease('x', { wait: Number.POSITIVE_INFINITY }, () => order.push('unlimited')),
+      client.withLeases(['a', 'x'], { wait: '1h' }, () => order.push('group')),
+    ]
+    await cluster.waitFor('all wait', () => state().waiterCount === 4)
+    const most = await lockMany(client, 300)
+    t.ok(holdFormat === undefined ? most < 160 : most > 300, `at most ${most} records`)
+    const { leader } = cluster
+    leader.kill()
+    await leader.start(holdFormat === undefined ? {} : { holdFormat })
+    await cluster.advance(3_000)
+    stop.abort()
+    t.match(await cluster.until(canceled), { code: 'ABORTED' })
+    await cluster.waitFor('the cancel is applied', () => state().waiterCount === 3, 500)
+    await cluster.until(Promise.all([held.release(), ...waits]))
+    t.same(order, ['timed', 'unlimited', 'group'])
+    await cluster.until(client.withLease('last', {}, () => {}))
+    t.ok(state().recordCount <= 5, `${state().recordCount} records are left`)
+  })
+}
+
+t.test('hundreds of long waits hold back nothing, and leave nothing', async (t) => {
+  const { cluster, state, lockMany, owner, client } = await start(t, 1)
+  await cluster.until(owner.acquire('x', HOUR))
+  const waits = Array.from({ length: 300 }, () => failure(client.acquire('x', { wait: '10s' })))
+  await cluster.waitFor('all wait', () => state().waiterCount === 300)
+  await lockMany(client, 1_500)
+  t.ok((await lockMany(client, 100)) < 400)
+  t.equal(state().waiterCount, 300)
+  t.same(new Set((await cluster.until(Promise.all(waits))).map(({ code }) => code)), new Set(['LEASE_HELD']))
+  await cluster.advance(100)
+  t.ok(state().recordCount <= 4, `${state().recordCount} records are left`)
+})
+
+t.test('a short-lived client leaves only its ack mark, however many locks it took at once', async (t) => {
+  const { cluster, state } = await start(t, 1)
+  for (const count of [2, 10, 500]) {
+    const client = cluster.client()
+    const locks = Array.from({ length: count }, (_, at) => client.withLease(`n${at}`, {}, () => {}))
+    await cluster.until(Promise.all(locks).then(() => client.close()))
+  }
+  await cluster.advance(100)
+  t.equal(state().recordCount, 3)
+})
+
+t.test('the mark passes a request only once the cluster has its record, and older members are not asked', async (t) => {
+  const cases = [
+    { revision: 4, answer: [OK, true], passes: true },
+    { revision: 4, answer: [OK, false], passes: false },
+    { revision: 4, answer: error('UPGRADE_PENDING'), passes: false },
+    { revision: 4, answer: null, passes: false },
+    { revision: 3, answer: [OK, true], passes: false },
+  ] as const
+  for (const { revision, answer, passes } of cases) {
+    const world = new FakeWorld()
+    world.greet = (connection) => connection.welcome(revision)
+    world.answer = (request) => {
+      if (request.op === OP.keepRecord) return answer
+      return request.op === OP.acquire && requestTokenOf(request).key === 1 ? [QUEUED, 1] : world.obliging(request)
+    }
+    const client = world.client()
+    void failure(client.acquire('n', { wait: '1h' }))
+    for (let n = 0; n < 100; n++) await world.time.until(client.acquire(`m${n}`))
+    t.equal(requestTokenOf(world.got(OP.acquire).at(-1)!).lowest, passes ? 101 : 1)
+    t.equal(world.got(OP.keepRecord).length, revision === 4 ? 1 : 0)
+  }
+})
+
+t.test('a cancel that fails on an open connection is repeated, so that the mark moves on', async (t) => {
+  const world = new FakeWorld()
+  world.answer = (request) => (request.op === OP.acquire ? [QUEUED, 1] : error('LIMIT_REACHED'))
+  const client = world.client()
+  const stop = new AbortController()
+  void failure(client.acquire('n', { wait: '1h', signal: stop.signal }))
+  await world.time.advance(100)
+  stop.abort()
+  await world.time.advance(20_000)
+  world.answer = (request) => world.obliging(request)
+  await world.time.advance(10_000)
+  await world.time.until(client.acquire('m'))
+  t.same([requestTokenOf(world.got(OP.acquire).at(-1)!).lowest, world.connections.length], [2, 1])
+})
