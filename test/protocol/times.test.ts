@@ -29,7 +29,7 @@ t.test('every form is read, in the given zone unless it has its own', async (t) 
   }
   for (const [text, expected] of Object.entries(cases)) t.equal(iso(parseTime(text, NOW, () => 2 * HOUR_MS)), expected)
   const times = ['24:00', '25:00', '03:60', '03:12:60', '03:12 +24', 'Feb 30', 'Apr 31', 'May 0', 'Foo 1']
-  for (const text of [...times, '', ' ', '300', '1w', '999999999d', '9999999999s', 'yesterday'])
+  for (const text of [...times, '', ' ', '300', '1w', '9999999d', '9999999999s', 'yesterday'])
     t.equal(parseTime(text, NOW, UTC), null, text)
 })
 
