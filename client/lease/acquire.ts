@@ -219,6 +219,8 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
     const { call, reply } = await (args.slots === 1 ? sent : needingUpgrade(deps, `slots: ${args.slots}`, sent))
     if (reply.code !== OK && reply.code !== OFFERED) {
       deps.session.answered(call.seq)
+      // An offer was made and expired while this client was silent, so it queues again for the rest of the wait.
+      if (reply.code === ERRORS.LEASE_LOST.wire && call.queued && call.queuedForMs() > 0) continue
       throw acquireError(args, reply)
     }
     const result = reply.code === OK ? GRANTED.decode(reply.fields) : OFFER.decode(reply.fields)

@@ -15,6 +15,7 @@ import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 import { ConnectionLimit } from './connection/connection-limit.js'
+import { awaitingFirstByte } from './connection/first-byte.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
 import { registerWebSockets, sessionRoute } from './connection/websocket.js'
 import type { App, Context, HttpInfo } from './context.js'
@@ -92,7 +93,9 @@ const COMPILERS = {
 
 /** Resolves to an app that is ready to listen. */
 export async function createHttp(options: HttpOptions): Promise<App> {
-  const limits = { ...HTTP_LIMITS, ...options.limits }
+  const given = { ...HTTP_LIMITS, ...options.limits }
+  // Slow clients must leave room for others, also under a low limit on open files.
+  const limits = { ...given, slowClientsMax: Math.min(given.slowClientsMax, Math.floor(given.connectionsMax / 16)) }
   const app = createApp(limits, options)
   const context = createContext(options, limits, app)
   const connections = new ConnectionLimit(app.server, limits, options.telemetry)
@@ -162,7 +165,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     ...(port !== undefined && {
       serverFactory: (listener: RequestListener) => port.createServer({ ...http, ...timeouts }, listener) as Server,
     }),
-    clientErrorHandler: handleClientError,
+    clientErrorHandler: awaitingFirstByte(clock, limits, handleClientError),
     frameworkErrors: (error, request, reply) => {
       request.span ??= new RequestSpan(clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)

@@ -1,5 +1,6 @@
 /** Size limits and timeouts of the HTTP server. */
 import { assertRules, LIMITS, LINE_WORD_MS } from '@leasehold/protocol'
+import { SLOW_CLIENT_LIMITS } from '../ports/index.js'
 
 export const HTTP_LIMITS = {
   connectionsMax: 25_000,
@@ -20,6 +21,7 @@ export const HTTP_LIMITS = {
   pingMs: 15_000,
   /** Ping interval for sessions that wait for a lease. A dead waiter would delay the next one. */
   waitingPingMs: 1_000,
+  ...SLOW_CLIENT_LIMITS,
 
   // The queue of WebSocket upgrades
   /** Time spent opening sessions in one event-loop iteration. */

@@ -229,6 +229,24 @@ export class RequestDispatcher implements Recipient, ClientSession {
     return entry !== undefined && this.#intake.quotas.afterCommit(this, ticketOf(entry), then)
   }
 
+  /**
+   * The sender is silent: treats its waiters as if it had disconnected, and has it retry them. A take that is already in
+   * the log is left to get its result.
+   */
+  dropWaiters(): void {
+    const detail = 'the request left its queue because the client did not answer pings: retry it'
+    const fields = FAILURE.encode({ detail, retryAfterMs: 0 })
+    this.#intake.replica.detachWaiters(this)
+    for (const entry of this.#table.allWaiting()) {
+      if (entry.take !== null && this.afterTakeCommits(entry.id, () => {})) continue
+      // Withdrawing one take may have served another.
+      if (!entry.waiting) continue
+      this.#sink.answer(entry.id, entry.attempt, ERRORS.OUTCOME_UNKNOWN.wire, fields)
+      this.#table.abandon(entry)
+    }
+    this.flush()
+  }
+
   /** The sender disconnected: sends no more replies. The replica keeps its waiters for a while, in case it retries. */
   close(): void {
     if (this.#closed) return

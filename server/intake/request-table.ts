@@ -85,6 +85,11 @@ export class RequestTable {
     return this.#queued.values()
   }
 
+  /** Unlike `queued`, includes acquires without a request token. */
+  allWaiting(): Entry[] {
+    return this.#all.filter(({ waiting }) => waiting)
+  }
+
   findQueued(key: number | string): Entry | undefined {
     return this.#queued.get(key)
   }
@@ -140,16 +145,17 @@ export class RequestTable {
 
   dequeue(key: number | string): void {
     const earlier = this.#queued.get(key)
-    if (earlier !== undefined) this.#abandon(earlier)
+    if (earlier !== undefined) this.abandon(earlier)
   }
 
   /** Frees all entries. */
   close(): void {
-    for (const entry of this.#all) if (entry.op !== 0) this.#abandon(entry)
+    for (const entry of this.#all) if (entry.op !== 0) this.abandon(entry)
     this.#intake.limiter.unregister(this.load)
   }
 
-  #abandon(entry: Entry): void {
+  /** Frees an entry whose request gets no result. */
+  abandon(entry: Entry): void {
     this.#onAbandoned(entry)
     this.release(entry)
   }

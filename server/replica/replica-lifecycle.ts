@@ -241,6 +241,10 @@ export class ReplicaLifecycle implements Replica {
     this.#applier.detach(to)
   }
 
+  detachWaiters(to: Recipient): void {
+    this.#applier.detachWaiters(to)
+  }
+
   get state(): AppliedState {
     return this.#machine.current
   }

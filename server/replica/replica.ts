@@ -91,6 +91,8 @@ export interface Replica {
   storeKeySet(command: StoreKeySet): void
   /** Stops replying to a disconnected recipient. Its waiters keep their places for a while, for a retry. */
   detach(to: Recipient): void
+  /** Like `detach`, but only for the recipient's waiters. Its other requests still get their replies. */
+  detachWaiters(to: Recipient): void
   /**
    * When the batch that is being answered, or was answered last, was sealed. Time before that is queueing delay; time
    * after it is spent writing, committing and applying.

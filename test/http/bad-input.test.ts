@@ -3,7 +3,7 @@ import t, { containing, type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'
 import { exchange, type RawResponse, request } from '../support/raw-http.js'
 
-const SHORT_TIMEOUTS = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50 }
+const SHORT_TIMEOUTS = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50, slowClientMs: 100 }
 const VALID_BODY = '{"holder":"h"}'
 
 /** Asserts that the response is a problem document with this status and code, and a matching detail. */

@@ -169,6 +169,10 @@ export class Applier implements LogListener {
   /** Stops replying to a disconnected recipient. Its commands still execute, and its waiters are reported lost. */
   detach(to: Recipient): void {
     if (this.inFlight > 0) this.#replies.detach(to, this.#proposer.queue.newest)
+    this.detachWaiters(to)
+  }
+
+  detachWaiters(to: Recipient): void {
     for (const waiter of this.#waiters.detach(to)) this.submitInternal({ op: INTERNAL_OP.waiterLost, waiter })
   }
 

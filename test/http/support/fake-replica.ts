@@ -163,6 +163,8 @@ export class FakeReplica implements Replica {
     for (const subscriber of this.subscribers) subscriber.events(events)
   }
 
+  detachWaiters(): void {}
+
   detach(to: Recipient): void {
     this.detached.push(to)
   }
