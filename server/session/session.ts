@@ -73,6 +73,11 @@ export class Session implements SocketHandle, ReplySink {
     return (this.#dispatcher?.waiting ?? 0) > 0
   }
 
+  /** Stops serving the waiters of a client that has gone silent. If it is alive, it sends their requests again. */
+  dropWaiters(): void {
+    this.#dispatcher?.dropWaiters()
+  }
+
   message(data: Uint8Array | string): void {
     if (this.#closed) return
     try {

@@ -7,8 +7,7 @@ import websocket from '@fastify/websocket'
 import { LIMITS, negotiateRevision, ProtocolError, REVISION_HEADER } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
-import type { Clock } from '../../ports/index.js'
-import type { Socket } from '../../session/index.js'
+import { Pinger, type Socket } from '../../session/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { callerOf } from '../request/authenticate.js'
@@ -104,73 +103,5 @@ function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => voi
     },
     pause: () => socket.pause(),
     resume: () => socket.resume(),
-  }
-}
-
-interface Peer {
-  readonly hasWaiters: boolean
-}
-
-/**
- * Pings every connection, and more often those that wait for a lease. Terminates a connection that has been silent for
- * two rounds, unless we have paused reading from it.
- */
-class Pinger {
-  readonly #silentRounds = new Map<WebSocket, number>()
-  readonly #peers = new Map<WebSocket, Peer>()
-  readonly #clock: Clock
-  readonly #stopTimers: readonly (() => void)[]
-  #onEmpty: () => void = () => {}
-
-  constructor(clock: Clock, { pingMs, waitingPingMs }: Context['limits']) {
-    this.#clock = clock
-    this.#stopTimers = [
-      clock.every(pingMs, () => this.#pingRound(() => true)),
-      clock.every(waitingPingMs, () => this.#pingRound((socket) => this.#peers.get(socket)!.hasWaiters)),
-    ]
-  }
-
-  add(socket: WebSocket, peer: Peer): void {
-    this.#silentRounds.set(socket, 0)
-    this.#peers.set(socket, peer)
-  }
-
-  markAlive(socket: WebSocket): void {
-    if (this.#silentRounds.get(socket) !== 0) this.#silentRounds.set(socket, 0)
-  }
-
-  remove(socket: WebSocket): void {
-    this.#silentRounds.delete(socket)
-    this.#peers.delete(socket)
-    if (this.#silentRounds.size === 0) this.#onEmpty()
-  }
-
-  /** Resolves when all connections have closed. Terminates those still open after `graceMs`. */
-  close(graceMs: number): Promise<void> {
-    for (const stop of this.#stopTimers) stop()
-    return new Promise((resolve) => {
-      if (this.#silentRounds.size === 0) {
-        resolve()
-        return
-      }
-      const cancelTimer = this.#clock.after(graceMs, () => {
-        for (const socket of this.#silentRounds.keys()) socket.terminate()
-      })
-      this.#onEmpty = () => {
-        cancelTimer()
-        resolve()
-      }
-    })
-  }
-
-  #pingRound(shouldPing: (socket: WebSocket) => boolean): void {
-    for (const [socket, rounds] of this.#silentRounds) {
-      if (!shouldPing(socket)) continue
-      if (rounds >= 2 && !socket.isPaused) socket.terminate()
-      else {
-        this.#silentRounds.set(socket, rounds + 1)
-        if (socket.readyState === socket.OPEN) socket.ping()
-      }
-    }
   }
 }
