@@ -13,7 +13,7 @@ import { HandshakeQueue } from './handshake-queue.js'
 import { PeerCertificates, type TlsPeer } from './peer-certificates.js'
 import { PendingHandshakes } from './pending-handshakes.js'
 
-interface HandshakeLimits extends SlowClientLimits {
+export interface HandshakeLimits extends SlowClientLimits {
   /** A handshake that takes longer makes its client one of the slow clients. */
   readonly handshakeMs: number
 }

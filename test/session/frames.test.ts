@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import {
   decodeRefused,
+  decodeReplies,
   ERRORS,
   FRAME_KIND,
   GRANTED,
@@ -9,7 +10,9 @@ import {
   OK,
   OP,
   openFrame,
+  QUEUED,
   RequestFrameWriter,
+  type WireReply,
 } from '@leasehold/protocol'
 import { WebSocket } from 'ws'
 import t, { type Test } from '#tap'
@@ -17,6 +20,7 @@ import { type Served, serve } from '../support/member.js'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
 import { tokenOf } from '../support/replies.js'
+import { waitFor } from '../support/until.js'
 
 interface End {
   readonly code: number
@@ -130,21 +134,32 @@ t.test('a dead waiter is detected within seconds, and the lease goes to the next
   const holder = await RawSession.connect(served.url, 'holder', 'a'.repeat(32))
   const { fields } = await holder.send(OP.acquire, acquire(1, 0)).last
   const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })
-  const gone = new Promise((resolve) => mute.once('close', resolve))
+  const replies: WireReply[] = []
+  mute.on('message', (frame: Buffer) => {
+    if (openFrame(frame).kind === FRAME_KIND.replies) replies.push(...decodeReplies(frame))
+  })
   await new Promise((resolve) => mute.once('open', resolve))
   mute.send(randomHello())
   const writer = new RequestFrameWriter()
   writer.add(OP.acquire, 1, 1, 60_000, acquire(1, 60_000))
   mute.send(writer.take())
-  t.equal(await gone, 1006)
+  await waitFor('the waiter is dropped', () => replies.length === 2)
+  t.same(
+    replies.map(([, , code]) => code),
+    [QUEUED, ERRORS.OUTCOME_UNKNOWN.wire],
+  )
   const next = holder.send(OP.acquire, acquire(2, 60_000))
   await holder.send(OP.release, ['n', GRANTED.decode(fields).token]).last
   t.match(await next.last, { code: OFFERED })
+  writer.add(OP.time, 1, 2, 60_000, [])
+  mute.send(writer.take())
+  await waitFor('its connection still serves', () => replies.at(-1)?.[2] === OK)
+  mute.close()
   await holder.close()
 })
 
 t.test('a connection that stops answering pings is dropped, and one that answers is kept', async (t) => {
-  const served = await serve({ limits: { pingMs: 40 } })
+  const served = await serve({ limits: { pingMs: 40, slowClientMs: 40 } })
   t.teardown(() => served.close())
   const alive = await RawSession.connect(served.url, 'alive', 'a'.repeat(32))
   const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })

@@ -1,6 +1,6 @@
 /** A member that serves clients over TLS, with certificate files that a test can replace. */
 import { type RequestOptions, request } from 'node:https'
-import { Credentials, TlsClientPort, type TlsPaths } from '@leasehold/server/tls'
+import { Credentials, type HandshakeLimits, TlsClientPort, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
@@ -26,13 +26,17 @@ export class TlsFixture {
   served!: Served
 
   /** If `clients` is not empty, clients need a certificate from one of these CAs. */
-  static async open(t: Test, clients: readonly CertificateAuthority[] = []): Promise<TlsFixture> {
+  static async open(
+    t: Test,
+    clients: readonly CertificateAuthority[] = [],
+    limits?: HandshakeLimits,
+  ): Promise<TlsFixture> {
     const fixture = new TlsFixture(t, clients)
     const { ca, ...own } = fixture.#write()
     const watching = { clock: realClock, telemetry: fixture.telemetry, reloadMs: NEVER_MS }
     const paths: TlsPaths = clients.length > 0 ? { ...own, ca } : own
     fixture.credentials = await Credentials.read({ paths, uses: ['server'], ...watching })
-    fixture.served = await serve({ port: new TlsClientPort(fixture.credentials, realClock) })
+    fixture.served = await serve({ port: new TlsClientPort(fixture.credentials, realClock, limits) })
     t.teardown(async () => {
       fixture.credentials.close()
       await fixture.served.close()
