@@ -118,7 +118,15 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
   const hello = () => helloOf(config, session)
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(name))
   const { seed } = session
-  const connections = new ConnectionManager({ environment, endpoints, seed, preferLeader, hello, listener, stats })
+  const connections = new ConnectionManager({
+    environment: { ...environment, stalls: wheel.stalls },
+    endpoints,
+    seed,
+    preferLeader,
+    hello,
+    listener,
+    stats,
+  })
 
   // RPC
   const retryController = new RetryController(session.seed, config.retries)
@@ -151,6 +159,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     grants,
     cancellations,
     streams,
+    keepStandby: (forMs, stepMs) => connections.keepStandby(forMs, stepMs),
     expiryPoller: new ExpiryPoller(clocks, timeline),
     activeWork: new ActiveWork(),
     closing: new AbortController(),

@@ -8,8 +8,10 @@
 import { durationMs, type LossReason } from '@leasehold/protocol/core'
 import { checked, invalidArgument, LeaseLostError } from '../errors.js'
 import type { Timeline } from '../time/clocks.js'
+import { MISSED_SHARE } from '../time/stall-meter.js'
 import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
 import { currentContext } from '../util/context.js'
 import type { Grant, PendingRenewal, Renewer } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
@@ -17,12 +19,22 @@ import { type RenewalDeps, startRenewal } from './renewals.js'
 const RENEW_FOR_MS_MAX = 365 * 86_400_000
 /** A renewal starts with this much of the validity left, which is the longest outage that the work survives. */
 const RENEW_AT = 2 / 3
-/** While a renewal is due, the grant is checked this often, and at least ten times per TTL. */
+/** While a renewal is due, the grant is checked this often. */
 const POLL_MS = 250
+/** The least number of checks in a TTL, so that stalls are noticed. It is also the most early renewals. */
+const CHECKS_PER_TTL = 16
+/**
+ * In a busy process, a renewal starts with this many blocking steps left: one to notice that it is due, one to learn
+ * that it failed, and six to reconnect (DNS, TCP, TLS, upgrade, hello) and to renew, with two to spare.
+ */
+const STEPS_LEFT = 10
+/** With fewer blocking steps in a TTL, a few failed dials in a row would cost the lease. */
+const STANDBY_BELOW_STEPS = 32
 
 export interface BoundedRenewalDeps extends RenewalDeps {
   readonly timeline: Timeline
   readonly wheel: TimerWheel
+  readonly keepStandby: ConnectionManager['keepStandby']
   readonly drift: number
   readonly closing: AbortController
 }
@@ -46,6 +58,8 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
   /** The work's async context, for the events of its renewals and for `onLimit`. */
   readonly #context = currentContext()
   #renewal: PendingRenewal | null = null
+  /** When it started the last renewal, on the monotonic clock. */
+  #startedMs = Number.NEGATIVE_INFINITY
 
   /** Starts at once. `onLimit` is called when `forMs` has passed, unless the grant has ended or `stop` was called. */
   constructor(deps: BoundedRenewalDeps, grant: Grant, forMs: number, onLimit: (reason: LeaseLostError) => void) {
@@ -68,12 +82,12 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
   }
 
   #check(): void {
-    const { clocks, closing, drift, timeline, wheel } = this.#deps
+    const { clocks, closing, timeline, wheel } = this.#deps
     const grant = this.#grant
     const leftMs = grant.remainingMs()
     if (leftMs === 0) return
     grant.renewer = this
-    const { name, token, ttlMs } = grant.info
+    const { name, token } = grant.info
     let delayMs = timeline.leftMs(this.#from, this.#forMs)
     if (delayMs <= 0) {
       this.#renewal?.withdrawUnlessAwaited()
@@ -81,16 +95,34 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
       this.#onLimit(new LeaseLostError(name, token, 'expired', 'no', detail))
       return
     }
-    if (!closing.signal.aborted) {
-      const dueInMs = leftMs - validityMs(ttlMs, drift) * RENEW_AT
-      if (dueInMs <= 0 && grant.renewal === null) {
-        // The backoff after a failed renewal must not outlast the lease.
-        grant.notBeforeMs = Math.min(grant.notBeforeMs, clocks.monotonicMs() + leftMs / 4)
-        this.#renewal = startRenewal(this.#deps, grant, leftMs)
-      }
-      delayMs = Math.min(delayMs, dueInMs > 0 ? dueInMs : Math.min(POLL_MS, ttlMs / 10))
-    }
+    if (!closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(leftMs))
     wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
+  }
+
+  /** Returns the time until the next check. */
+  #renewIfDue(leftMs: number): number {
+    const { clocks, drift, wheel } = this.#deps
+    const grant = this.#grant
+    const { ttlMs } = grant.info
+    const nowMs = clocks.monotonicMs()
+    const checkMs = ttlMs / CHECKS_PER_TTL
+    const { stepMs } = wheel.stalls
+    if (stepMs * STANDBY_BELOW_STEPS > ttlMs) this.#deps.keepStandby(ttlMs / 2, stepMs)
+    const longestStepMs = stepMs + ttlMs * MISSED_SHARE
+    const earlyInMs = Math.max(leftMs - STEPS_LEFT * longestStepMs, this.#startedMs + checkMs - nowMs)
+    const dueInMs = Math.min(leftMs - validityMs(ttlMs, drift) * RENEW_AT, earlyInMs)
+    if (dueInMs <= 0 && grant.renewal === null) {
+      // The backoff after a failed renewal must not outlast the lease.
+      grant.notBeforeMs = Math.min(grant.notBeforeMs, nowMs + leftMs / 4)
+      this.#startedMs = nowMs
+      this.#renewal = startRenewal(this.#deps, grant, leftMs, this.#renewed)
+    }
+    return Math.min(checkMs, dueInMs > 0 ? dueInMs : POLL_MS)
+  }
+
+  /** The next renewal may be due already, and the timer would fire only after another blocking step. */
+  readonly #renewed = (): void => {
+    if (this.bucket >= 0) this.due()
   }
 
   explain(reason: LossReason): string | null {

@@ -23,14 +23,16 @@ class RenewalCall extends Call implements PendingRenewal {
   override readonly persistent = true
   readonly #deps: RenewalDeps
   readonly #grant: Grant
+  readonly #onRenewed: (() => void) | undefined
   #promise: Promise<void> | null = null
   #resolve: (() => void) | null = null
   #reject: ((error: LeaseholdError) => void) | null = null
 
-  constructor(deps: RenewalDeps, grant: Grant) {
+  constructor(deps: RenewalDeps, grant: Grant, onRenewed?: () => void) {
     super()
     this.#deps = deps
     this.#grant = grant
+    this.#onRenewed = onRenewed
     this.op = grant.info.worker === undefined ? OP.renew : OP.workerCheckIn
     this.keepAlive = false
   }
@@ -60,6 +62,7 @@ class RenewalCall extends Call implements PendingRenewal {
     if (code === OK) {
       grant.renewed(mark, GRANTED.decode(fields))
       grant.lost === null ? this.#resolve?.() : this.#reject?.(grant.lost)
+      this.#onRenewed?.()
       return
     }
     const error = grantError(grant.info.name, code, fields)
@@ -91,10 +94,13 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 }
 
-/** Starts a renewal, or joins the one in flight. It times out with the client's timeout or `leftMs`, if sooner. */
-export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number): PendingRenewal {
+/**
+ * Starts a renewal, or joins the one in flight. It times out with the client's timeout or `leftMs`, if sooner.
+ * `onRenewed` is called only for a renewal that this call starts.
+ */
+export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number, onRenewed?: () => void): PendingRenewal {
   if (grant.renewal !== null) return grant.renewal
-  const call = new RenewalCall(deps, grant)
+  const call = new RenewalCall(deps, grant, onRenewed)
   grant.renewal = call
   const nowMs = deps.clocks.monotonicMs()
   const startMs = grant.failures === 0 ? 0 : Math.max(grant.notBeforeMs, nowMs)

@@ -73,7 +73,7 @@ export class Outbox {
   #outlastedMs = 0
   #overloadEndMs = Number.NEGATIVE_INFINITY
   #awaitingTime: Call[] = []
-  #scheduled = false
+  #scheduled: 'next' | 'soon' | null = null
   #lastFrameWasSingle = false
   readonly #flushTask = () => this.#flush()
 
@@ -141,11 +141,14 @@ export class Outbox {
 
   /** Schedules a flush if any call is queued. */
   schedule(): void {
-    if (this.#scheduled || !this.#queues.some(hasCalls)) return
-    this.#scheduled = true
-    const { clocks } = this.#deps
-    // Waiting for the rest of the event-loop iteration only pays off if other calls are likely to join the frame.
-    if (this.#lastFrameWasSingle && this.#inFlight === 0) clocks.next(this.#flushTask)
+    if (this.#scheduled === 'next') return
+    const { clocks, wheel } = this.#deps
+    // The rest of the event-loop iteration may hold a blocking step, which a renewal cannot spare.
+    const hurries = this.#renewals.size > 0 && wheel.stalls.stepMs > 0
+    if (!hurries && (this.#scheduled === 'soon' || !this.#queues.some(hasCalls))) return
+    // Otherwise waiting for it pays off if other calls are likely to join the frame.
+    this.#scheduled = hurries || (this.#lastFrameWasSingle && this.#inFlight === 0) ? 'next' : 'soon'
+    if (this.#scheduled === 'next') clocks.next(this.#flushTask)
     else clocks.soon(this.#flushTask)
   }
 
@@ -162,7 +165,7 @@ export class Outbox {
   }
 
   #flush(): void {
-    this.#scheduled = false
+    this.#scheduled = null
     const { connections, timeline, wheel } = this.#deps
     if (!connections.open) {
       connections.connect()

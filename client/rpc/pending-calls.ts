@@ -357,6 +357,11 @@ export class PendingCalls implements CallTable {
       this.#strand(call)
       return
     }
+    if (code === 'OUTCOME_UNKNOWN' && call.state === STATE.queued && this.#wasSilent(call)) {
+      this.#deps.wheel.set(call, call.deadlineMs)
+      this.#outbox.add(call)
+      return
+    }
     const { retryController } = this.#deps
     // An outage may end at any moment, so the backoff leaves time for another attempt.
     const delayMsMax =
@@ -368,10 +373,18 @@ export class PendingCalls implements CallTable {
       !retryController.waitsForBudget(call) &&
       (retryController.waitMs(call, nowMs) > 0 || this.#throttle.forbidsRetry(call, nowMs))
     // Assume that the next reply takes as long as this one did, unless the member stalled.
-    const tookMs = nowMs - call.sentMs
+    const tookMs = this.#deps.wheel.stalls.runningMs(call.sentMs)
     const answeredMs = nowMs + delayMs + (tookMs < STALL_MS ? tookMs : 0)
     if (outOfBudget || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
     else this.#backOff(call, nowMs, delayMs)
+  }
+
+  /**
+   * Whether a stall of this process explains why the member dropped a waiter. Its retry is then free and immediate, so
+   * that it keeps its place. Each such retry needs another stall.
+   */
+  #wasSilent({ sentMs }: Call): boolean {
+    return this.#deps.wheel.stalls.since({ monotonicMs: sentMs }).longestMs >= STALL_MS
   }
 
   /**

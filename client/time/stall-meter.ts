@@ -1,6 +1,6 @@
 /**
- * Measures stalls of the event loop while a grant is valid, by how late a timer fires. One timer serves all grants of a
- * client. It ticks 32 to 64 times in the shortest TTL, and does not keep the process alive.
+ * Records stalls of the event loop, which show as timers that fire late. While a grant is valid, it runs a timer of its
+ * own, which ticks 32 to 64 times in the shortest TTL and does not keep the process alive. Timeouts report theirs too.
  *
  * Invariant: it never overstates a stall. It misses up to one tick of each.
  */
@@ -9,10 +9,16 @@ import type { Clocks, Timer } from './clocks.js'
 import type { Mark } from './validity.js'
 
 const TICKS_PER_TTL = 64
+/** The most that is missed of a stall, as a share of the TTL. */
+export const MISSED_SHARE = 2 / TICKS_PER_TTL
 /** A timer that is this late was delayed by a stall. */
 const LATE_MS = 5
 /** Older stalls are forgotten. */
 const STALLS_MAX = 128
+/** A stall is expected to recur for this many times its length. */
+const RECURS_WITHIN = 10
+/** A timeout looks for stalls this often, and at most `ticks` times. */
+const TIMEOUT_TICK = { msMin: 50, ticks: 16 } as const
 
 /** Lower bounds on the stalls of a period, in whole milliseconds. */
 export interface Stalls {
@@ -22,13 +28,15 @@ export interface Stalls {
 
 export class StallMeter {
   readonly #clocks: Clocks
-  /** Oldest first, on the monotonic clock. */
+  /** Oldest first, and disjoint. On the monotonic clock. */
   readonly #stalls: { readonly fromMs: number; readonly toMs: number }[] = []
   /** Until when to measure, by TTL rounded up to a power of two. */
   readonly #untilMs = new Map<number, number>()
   #timer: Timer | null = null
   /** When the timer should fire. */
   #dueMs = Number.POSITIVE_INFINITY
+  #stepMs = 0
+  #stepUntilMs = 0
 
   constructor(clocks: Clocks) {
     this.#clocks = clocks
@@ -45,9 +53,9 @@ export class StallMeter {
 
   /** The stalls since `mark`, including one that the calling code is still causing. */
   since({ monotonicMs: markMs }: Pick<Mark, 'monotonicMs'>): Stalls {
-    const nowMs = this.#clocks.monotonicMs()
-    let longestMs = nowMs - this.#dueMs < LATE_MS ? 0 : nowMs - Math.max(this.#dueMs, markMs)
-    let totalMs = longestMs
+    this.record(this.#dueMs, this.#clocks.monotonicMs())
+    let totalMs = 0
+    let longestMs = 0
     for (let at = this.#stalls.length - 1; at >= 0 && this.#stalls[at]!.toMs > markMs; at--) {
       const { fromMs, toMs } = this.#stalls[at]!
       const lengthMs = toMs - Math.max(fromMs, markMs)
@@ -55,6 +63,69 @@ export class StallMeter {
       longestMs = Math.max(longestMs, lengthMs)
     }
     return { totalMs: Math.floor(totalMs), longestMs: Math.floor(longestMs) }
+  }
+
+  /** The time since `fromMs` in which the process was not stalled. */
+  runningMs(fromMs: number): number {
+    const { totalMs } = this.since({ monotonicMs: fromMs })
+    return this.#clocks.monotonicMs() - fromMs - totalMs
+  }
+
+  /** How long the next event-loop iteration may take, judging by recent stalls. 0 if there were none. */
+  get stepMs(): number {
+    const nowMs = this.#clocks.monotonicMs()
+    this.record(this.#dueMs, nowMs)
+    return nowMs < this.#stepUntilMs ? this.#stepMs : 0
+  }
+
+  /** Reports that a timer due at `dueMs` had not fired before `nowMs`. Returns whether that is a stall. */
+  record(dueMs: number, nowMs: number): boolean {
+    if (nowMs - dueMs < LATE_MS) return false
+    const stalls = this.#stalls
+    let fromMs = dueMs
+    // Several timers see the same stall.
+    while (stalls.length > 0 && stalls.at(-1)!.toMs > fromMs) fromMs = Math.min(fromMs, stalls.pop()!.fromMs)
+    if (stalls.push({ fromMs, toMs: nowMs }) > STALLS_MAX) stalls.shift()
+    const lengthMs = nowMs - fromMs
+    if (lengthMs >= this.#stepMs || nowMs >= this.#stepUntilMs) {
+      this.#stepMs = lengthMs
+      this.#stepUntilMs = nowMs + RECURS_WITHIN * lengthMs
+    }
+    return true
+  }
+
+  /**
+   * Calls `task` once the process has run for `delayMs`. Long stalls count only after the first `stallsMax`, so
+   * that it also expires in a process that stalls constantly. Node runs timers before it reads sockets, so it lets
+   * pending I/O run first. Unlike a `Deadline` of the wheel, it leaves no timer behind when it is canceled.
+   */
+  timeout(delayMs: number, stallsMax: number, task: () => void): Pick<Timer, 'cancel'> {
+    const clocks = this.#clocks
+    const tickMs = Math.max(TIMEOUT_TICK.msMin, delayMs / TIMEOUT_TICK.ticks)
+    let endMs = clocks.monotonicMs() + delayMs
+    let stallsLeft = stallsMax
+    let canceled = false
+    let timer: Timer
+    const wait = (fromMs: number): void => {
+      const isLast = endMs - fromMs <= tickMs
+      const waitMs = isLast ? endMs - fromMs : tickMs
+      timer = clocks.after(waitMs, () => {
+        const nowMs = clocks.monotonicMs()
+        const lateMs = this.record(fromMs + waitMs, nowMs) ? nowMs - fromMs - waitMs : 0
+        const repeats = lateMs >= TIMEOUT_TICK.msMin && stallsLeft-- > 0
+        if (repeats) endMs += nowMs - fromMs
+        else if (lateMs < TIMEOUT_TICK.msMin) endMs += lateMs
+        if (repeats || (!isLast && nowMs < endMs)) wait(nowMs)
+        else clocks.soon(() => canceled || task())
+      })
+    }
+    wait(endMs - delayMs)
+    return {
+      cancel: () => {
+        canceled = true
+        timer.cancel()
+      },
+    }
   }
 
   #arm(nowMs: number, dueMs: number): void {
@@ -65,8 +136,7 @@ export class StallMeter {
 
   readonly #tick = (): void => {
     const nowMs = this.#clocks.monotonicMs()
-    if (nowMs - this.#dueMs >= LATE_MS && this.#stalls.push({ fromMs: this.#dueMs, toMs: nowMs }) > STALLS_MAX)
-      this.#stalls.shift()
+    this.record(this.#dueMs, nowMs)
     for (const [ttlMs, untilMs] of this.#untilMs) if (untilMs <= nowMs) this.#untilMs.delete(ttlMs)
     this.#arm(nowMs, nowMs + Math.min(...this.#untilMs.keys()) / TICKS_PER_TTL)
   }

@@ -132,6 +132,7 @@ export class TimerWheel {
   checkStall(): number {
     const nowMs = this.#clocks.monotonicMs()
     if (nowMs - this.#expectedMs < LATE_MS) return nowMs
+    this.stalls.record(this.#expectedMs, nowMs)
     const fromMs = this.#expectedMs - TICK_MS
     this.#expectedMs = nowMs + TICK_MS
     for (const item of this.#deferred) if (item.bucket === -2) extend(item, fromMs, nowMs)

@@ -3,7 +3,8 @@
  * use at a time. A failover dials the next member while the old connection still delivers replies, and switches once
  * the new handshake completes.
  *
- * Invariants: it connects only on demand, has at most one dial in progress, and never uses a member of another cluster.
+ * Invariants: it connects only on demand, has at most one dial in progress besides the standby sockets, and never uses a
+ * member of another cluster.
  */
 
 import {
@@ -25,12 +26,14 @@ import {
   Connection,
   type ConnectionOwner,
   HANDSHAKE_MS,
+  type HandshakePolicy,
   type TransportEnvironment,
   withOtherSessionId,
 } from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
 import { LeaderFinder } from './leader-finder.js'
 import { PING_DELAY_MS } from './round-trips.js'
+import { StandbySockets } from './standby.js'
 
 /** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
 const HANDSHAKE_MS_MAX = 3_000
@@ -125,6 +128,8 @@ export interface ConnectionManagerDeps {
  *            open on the old one. No connection is needed any more: idle. The old one ends: dialing or backoff.
  *   closed   After `close()`, from any state.
  *
+ * An open standby socket takes the place of a dial or a backoff, and of the wait before a sole endpoint is dialed again.
+ *
  * The listener gets `lost()` whenever the connection in use goes away, and whenever a dial fails while there is none.
  */
 export class ConnectionManager {
@@ -132,6 +137,7 @@ export class ConnectionManager {
   generation = 0
   readonly #deps: ConnectionManagerDeps
   readonly #leaderFinder: LeaderFinder | null = null
+  readonly #standby: StandbySockets
   /** The connection in use. Its handshake is complete. */
   #current: Connection | null = null
   /** The connection whose handshake is in progress. */
@@ -178,6 +184,7 @@ export class ConnectionManager {
 
   constructor(deps: ConnectionManagerDeps) {
     this.#deps = deps
+    this.#standby = new StandbySockets(deps.environment, deps.endpoints, () => this.#failOverToStandby())
     if (!deps.preferLeader || deps.endpoints.count === 1) return
     const { isAttached, hasCalls } = deps.listener
     const adopt = (connection: Connection, welcome: Welcome) => {
@@ -221,7 +228,7 @@ export class ConnectionManager {
 
   /** Connects, after any backoff. Does nothing if already connected or dialing. */
   connect(): void {
-    if (this.open || this.#closed || this.#dialing !== null) return
+    if (this.open || this.#closed || this.#dialing !== null || this.#useStandby()) return
     const atMs = this.#deps.listener.isIdle() ? this.#idleUntilMs : this.#notBeforeMs
     if (this.#backoffTimer !== null && atMs >= this.#backoffEndMs) return
     this.#backoffTimer?.cancel()
@@ -236,6 +243,11 @@ export class ConnectionManager {
       this.#backoffTimer = null
       if (this.#deps.listener.needsConnection()) this.#dial()
     })
+  }
+
+  /** Prepares for failovers during the next `forMs`, in which event-loop iterations take at least `stepMs`. */
+  keepStandby(forMs: number, stepMs: number): void {
+    if (!this.#closed) this.#standby.keep(forMs, stepMs / 2)
   }
 
   send(frame: Uint8Array): void {
@@ -264,7 +276,10 @@ export class ConnectionManager {
   /** Records an OVERLOADED rejection, or a backlog caused by one. If that continues, tries another member. */
   overloaded(): void {
     const nowMs = this.#nowMs()
+    const { stalls } = this.#deps.environment
     const sinceLastMs = nowMs - this.#overloadedMs
+    // Two rejections with a stall of this process between them do not show a lasting overload.
+    if (sinceLastMs < OVERLOAD_END_MS) this.#moveAtMs += stalls.since({ monotonicMs: this.#overloadedMs }).totalMs
     this.#overloadedMs = nowMs
     this.#current?.roundTrips.record(OVERLOAD_PAUSE_MS, nowMs)
     this.#leaderFinder?.overloaded(nowMs)
@@ -296,8 +311,10 @@ export class ConnectionManager {
   /** Pings a silent member periodically for as long as the client is waiting for a push. */
   startPinging(): void {
     if (this.#pingTimer !== null || this.#current === null || this.#closed) return
+    const dueMs = this.#nowMs() + PING_EVERY_MS
     this.#pingTimer = this.#deps.environment.clocks.after(PING_EVERY_MS, () => {
       this.#pingTimer = null
+      this.#deps.environment.stalls.record(dueMs, this.#nowMs())
       if (!this.#deps.listener.awaitsPush()) return
       this.#current?.probe(PING_EVERY_MS, { timeoutMsMin: IDLE_PONG_MS_MIN })
       this.startPinging()
@@ -364,6 +381,7 @@ export class ConnectionManager {
     this.#unavailable ||= current !== null && !current.unresponsive
     if (this.#deps.endpoints.count === 1) {
       this.#redialLater()
+      this.#failOverToStandby()
       return false
     }
     if (current === null || this.#leaving) return true
@@ -384,6 +402,7 @@ export class ConnectionManager {
     this.#rebalanceTimer?.cancel()
     this.#redialTimer?.cancel()
     this.#leaderFinder?.cancel()
+    this.#standby.close()
     this.#dialing?.drop()
     await this.#current?.close()
   }
@@ -397,17 +416,39 @@ export class ConnectionManager {
     return this.#deps.environment.clocks.monotonicMs()
   }
 
+  #failOverToStandby(): void {
+    if (this.#dialing?.helloSent || (this.open && !this.#needsRedial)) return
+    if (this.#deps.listener.needsConnection()) this.#useStandby()
+  }
+
+  /** Starts a handshake on a standby socket, in place of any dial or backoff. Returns false if none is open. */
+  #useStandby(): boolean {
+    const standby = this.#standby.take(this.#current?.endpoint ?? null)
+    if (standby === null) return false
+    this.#dialing?.drop()
+    this.#backoffTimer?.cancel()
+    this.#backoffTimer = null
+    const policy = { handshakeMs: HANDSHAKE_MS, waitsInQueue: false, soleEndpoint: false, standby: standby.dial }
+    this.#startHandshake(standby.endpoint, policy, false)
+    return true
+  }
+
   #dial(identifyOnly = false): void {
-    const { endpoints, environment } = this.#deps
-    const hello = identifyOnly ? () => withOtherSessionId(this.#deps.hello()) : this.#deps.hello
-    this.#identifyOnly = identifyOnly
-    this.#leaderFinder?.cancel()
+    const { endpoints } = this.#deps
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Wait in a member's connection queue only if there is no other endpoint left to try.
     const spare = this.open
     const soleEndpoint = endpoints.count === 1 && !spare
     const waitsInQueue = soleEndpoint || (!spare && this.#failures >= endpoints.count)
     const policy = { handshakeMs: waitsInQueue ? HANDSHAKE_MS_MAX : HANDSHAKE_MS, waitsInQueue, soleEndpoint }
+    this.#startHandshake(endpoint, policy, identifyOnly)
+  }
+
+  #startHandshake(endpoint: Endpoint, policy: HandshakePolicy, identifyOnly: boolean): void {
+    const { environment } = this.#deps
+    const hello = identifyOnly ? () => withOtherSessionId(this.#deps.hello()) : this.#deps.hello
+    this.#identifyOnly = identifyOnly
+    this.#leaderFinder?.cancel()
     this.#lastUrl = endpoint.url
     this.#tried++
     if (this.#current === null) this.#unreachableSinceMs ??= this.#nowMs()
@@ -528,6 +569,7 @@ export class ConnectionManager {
     else if (this.#tried >= this.#deps.endpoints.count - 1) this.#stay()
     else if (this.#deps.listener.needsConnection()) this.connect()
     else this.#disconnect(this.#current)
+    this.#failOverToStandby()
   }
 
   /** Abandons a failover and keeps the current connection. */
@@ -546,7 +588,8 @@ export class ConnectionManager {
     this.#lastFailure = reason
     this.#deps.stats.connection({ endpoint: endpoint.url, state: 'failed', reason })
     this.#failures++
-    if (this.#unreachableSinceMs !== null && nowMs - this.#unreachableSinceMs >= UNREACHABLE_WARNING_MS)
+    const sinceMs = this.#unreachableSinceMs
+    if (sinceMs !== null && this.#deps.environment.stalls.runningMs(sinceMs) >= UNREACHABLE_WARNING_MS)
       this.#warnUnreachable()
     if (this.#failures === 1 && nowMs - this.#immediateRetryMs >= IMMEDIATE_RETRY_EVERY_MS) {
       this.#immediateRetryMs = nowMs

@@ -21,6 +21,7 @@ import {
   type WireReply,
 } from '@leasehold/protocol/core'
 import type { Clocks, Timer } from '../time/clocks.js'
+import type { StallMeter } from '../time/stall-meter.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
 import { COSTLY_FAILOVER_SILENCE_MS, RoundTrips } from './round-trips.js'
@@ -31,10 +32,15 @@ export const HANDSHAKE_MS = 1_000
 /** If a ping is unanswered for this long, the connection is closed. */
 const DEAD_MS = 3_000
 const CLOSE_MS = 1_000
+/** The stalls of this process that a handshake's timeout leaves out. Each step of a handshake may wait for one. */
+export const HANDSHAKE_STALLS_MAX = 16
+/** The same for a reply that is one round trip away. It arrives during a stall, unless the machine itself is paused. */
+const REPLY_STALLS_MAX = 2
 
 /** The part of the client's environment that connections use. */
 export interface TransportEnvironment {
   readonly clocks: Clocks
+  readonly stalls: StallMeter
   readonly dial: Dial
   warn?(detail: string): void
 }
@@ -65,6 +71,8 @@ export interface HandshakePolicy {
   readonly waitsInQueue: boolean
   /** There is no other endpoint, so an accepted TCP connection is enough to extend the timeout. */
   readonly soleEndpoint: boolean
+  /** Provides a socket that is already open, instead of a new one. */
+  readonly standby?: Dial | undefined
 }
 
 export class Connection {
@@ -89,7 +97,7 @@ export class Connection {
   constructor(
     environment: TransportEnvironment,
     endpoint: Endpoint,
-    { handshakeMs, waitsInQueue, soleEndpoint }: HandshakePolicy,
+    { handshakeMs, waitsInQueue, soleEndpoint, standby }: HandshakePolicy,
     hello: () => Hello,
     owner: ConnectionOwner,
   ) {
@@ -97,8 +105,10 @@ export class Connection {
     this.#environment = environment
     this.#owner = owner
     this.#hello = hello
-    this.#timer = stallAwareTimeout(environment.clocks, handshakeMs, () => this.#handshakeTimedOut(handshakeMs))
-    const dial = soleEndpoint ? hedgedDial(environment.dial, environment.clocks) : environment.dial
+    const stallsMax = standby === undefined ? HANDSHAKE_STALLS_MAX : REPLY_STALLS_MAX
+    this.#timer = environment.stalls.timeout(handshakeMs, stallsMax, () => this.#handshakeTimedOut(handshakeMs))
+    const plain = dialAllowingStalls(environment)
+    const dial = standby ?? (soleEndpoint ? hedgedDial(plain, environment.stalls) : plain)
     this.#socket = dial(endpoint.url, {
       reached: () => soleEndpoint && this.#extendHandshake(LINE_FIRST_WORD_MS),
       inLine: () => waitsInQueue && this.#extendHandshake(LINE_WORD_MS),
@@ -197,7 +207,8 @@ export class Connection {
 
   #after(delayMs: number, task: () => void): void {
     this.#timer.cancel()
-    this.#timer = stallAwareTimeout(this.#environment.clocks, delayMs, task)
+    const stallsMax = this.#state === 'dialing' ? HANDSHAKE_STALLS_MAX : REPLY_STALLS_MAX
+    this.#timer = this.#environment.stalls.timeout(delayMs, stallsMax, task)
   }
 
   /** Part of a message also counts as an answer: on a slow link, the pong waits behind a large reply or pool map. */
@@ -293,25 +304,7 @@ export function withOtherSessionId(hello: Hello): Hello {
   return { ...hello, sessionId: [...hello.sessionId].reverse().join('') }
 }
 
-/** A timer that is this late was delayed by a stall of this process. */
-const STALLED_MS = 100
-
-/**
- * A timeout for one step of a connection. Node runs timers before it reads sockets, so this lets pending I/O run first.
- * If the process itself stalled, the step may not even have begun, so the timeout restarts, once.
- */
-function stallAwareTimeout(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
-  const dueMs = clocks.monotonicMs() + delayMs
-  let canceled = false
-  const expire = () => clocks.soon(() => canceled || task())
-  let timer = clocks.after(delayMs, () => {
-    if (clocks.monotonicMs() - dueMs < STALLED_MS) expire()
-    else timer = clocks.after(delayMs, expire)
-  })
-  return {
-    cancel: () => {
-      canceled = true
-      timer.cancel()
-    },
-  }
+/** The environment's `Dial`, which then does not give up on an address because this process was stalled. */
+export function dialAllowingStalls({ dial, stalls }: TransportEnvironment): Dial {
+  return (endpoint, events) => dial(endpoint, { ...events, stallMs: stalls.stepMs })
 }

@@ -5,6 +5,7 @@
  */
 import { type LookupAddress, type LookupOptions, lookup } from 'node:dns'
 import type { LookupFunction } from 'node:net'
+import { type Clocks, systemClocks } from '../time/clocks.js'
 import { SmallLru } from '../util/small-lru.js'
 
 /** A result that took this long was too late for the dial that requested it, or nearly so. */
@@ -16,16 +17,13 @@ type LookupCallback = (error: NodeJS.ErrnoException | null, address: string | Lo
 type SystemLookup = (name: string, options: LookupOptions, callback: LookupCallback) => void
 
 /** Wraps `systemLookup` with coalescing and the cache of slow results, for the `lookup` option of Node's sockets. */
-export function coalescingLookup(
-  systemLookup: SystemLookup = lookup,
-  nowMs: () => number = () => performance.now(),
-): LookupFunction {
+export function coalescingLookup(systemLookup: SystemLookup = lookup, clocks: Clocks = systemClocks): LookupFunction {
   const inFlight = new Map<string, LookupCallback[]>()
   const slow = new SmallLru<{ readonly answer: Parameters<LookupCallback>; readonly untilMs: number }>(NAMES_MAX)
   return (name, options, callback) => {
     const key = JSON.stringify([name, options.family, options.hints, options.all])
     const cached = slow.get(key)
-    if (cached !== undefined && nowMs() < cached.untilMs) {
+    if (cached !== undefined && clocks.monotonicMs() < cached.untilMs) {
       process.nextTick(callback, ...cached.answer)
       return
     }
@@ -36,11 +34,17 @@ export function coalescingLookup(
     }
     const all = [callback]
     inFlight.set(key, all)
-    const sinceMs = nowMs()
+    let isSlow = false
+    // A result that is ready when a stall of this process ends was not slow, so pending I/O runs first.
+    const timer = clocks.after(SLOW_MS, () =>
+      clocks.soon(() => {
+        isSlow = true
+      }),
+    )
     systemLookup(name, options, (...answer) => {
       inFlight.delete(key)
-      const doneMs = nowMs()
-      if (answer[0] === null && doneMs - sinceMs >= SLOW_MS) slow.set(key, { answer, untilMs: doneMs + CACHE_MS })
+      timer.cancel()
+      if (answer[0] === null && isSlow) slow.set(key, { answer, untilMs: clocks.monotonicMs() + CACHE_MS })
       for (const one of all) one(...answer)
     })
   }

@@ -22,7 +22,7 @@ export interface Endpoint {
 
 export class Endpoints {
   /** In this client's round-robin order. */
-  readonly #all: readonly Endpoint[]
+  readonly all: readonly Endpoint[]
   #at = -1
   #hinted: Endpoint | null = null
 
@@ -30,34 +30,34 @@ export class Endpoints {
   constructor(urls: readonly string[], seed: number) {
     const shuffled = [...new Set(urls)].map((url, i) => ({ url, rank: jitter(seed, i, 0) }))
     shuffled.sort((a, b) => a.rank - b.rank)
-    this.#all = shuffled.map(({ url }) => ({ url, failedMs: -Infinity, timedOut: false, wrongCluster: false }))
+    this.all = shuffled.map(({ url }) => ({ url, failedMs: -Infinity, timedOut: false, wrongCluster: false }))
   }
 
   get count(): number {
-    return this.#all.length
+    return this.all.length
   }
 
   /** Whether every endpoint belongs to another cluster. */
   get allInWrongCluster(): boolean {
-    return this.#all.every((endpoint) => endpoint.wrongCluster)
+    return this.all.every((endpoint) => endpoint.wrongCluster)
   }
 
   /** Returns the endpoint to dial now. Avoids `except` unless it is the only one. */
   next(nowMs: number, except: Endpoint | null): Endpoint {
-    const round = this.#all.map((_, i) => this.#all[(this.#at + 1 + i) % this.#all.length]!)
-    const others = this.#all.length === 1 ? round : round.filter((one) => one !== except)
+    const round = this.all.map((_, i) => this.all[(this.#at + 1 + i) % this.all.length]!)
+    const others = this.all.length === 1 ? round : round.filter((one) => one !== except)
     const healthy = others.filter((one) => this.isHealthy(one, nowMs))
     const responsive = healthy.filter((one) => !one.timedOut)
     const preferred = responsive.find((one) => one === this.#hinted) ?? responsive[0] ?? healthy[0]
     this.#hinted = null
     const chosen = preferred ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
-    this.#at = this.#all.indexOf(chosen)
+    this.#at = this.all.indexOf(chosen)
     return chosen
   }
 
   /** Makes the first endpoint the next to dial. Returns false if it is `current`, or is not usable now. */
   preferFirst(nowMs: number, current: Endpoint): boolean {
-    const first = this.#all[0]!
+    const first = this.all[0]!
     if (first === current || !this.isHealthy(first, nowMs)) return false
     // No call waits for this dial.
     first.timedOut = false
@@ -73,7 +73,7 @@ export class Endpoints {
   /** The configured endpoint with this address, or null. */
   find(url: string | null): Endpoint | null {
     const origin = url !== null && URL.canParse(url) ? new URL(url).origin : null
-    return this.#all.find((endpoint) => endpoint.url === origin) ?? null
+    return this.all.find((endpoint) => endpoint.url === origin) ?? null
   }
 
   /** Whether the endpoint belongs to this cluster, and has not failed recently. */

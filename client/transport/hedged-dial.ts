@@ -4,16 +4,19 @@
  * queue, a second one is tried at doubling intervals, and the first to get a response is used.
  */
 
-import type { Clocks, Timer } from '../time/clocks.js'
+import type { Timer } from '../time/clocks.js'
+import type { StallMeter } from '../time/stall-meter.js'
 import type { Dial, Socket, SocketEvents } from './socket.js'
 
 /** A busy member sends its first response sooner than this. */
 const HEDGE_MS = 2_000
+/** After the connection is accepted, TLS and the upgrade may wait for this many stalls of this process. */
+const STALLS_MAX = 4
 
-export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
+export function hedgedDial(dial: Dial, stalls: StallMeter): Dial {
   return (endpoint, events) => {
     let keepAlive = false
-    let timer: Timer | null = null
+    let timer: Pick<Timer, 'cancel'> | null = null
     let hedge: Socket | null = null
     /** The socket whose events count: the first one, until the hedge gets a response. */
     let current = open()
@@ -47,7 +50,7 @@ export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
     }
 
     function hedgeAfter(delayMs: number, elapsedMs: number): void {
-      timer = clocks.after(delayMs, () => {
+      timer = stalls.timeout(delayMs, STALLS_MAX, () => {
         hedge?.terminate()
         hedge = open()
         hedgeAfter(elapsedMs, 2 * elapsedMs)

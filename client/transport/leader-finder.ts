@@ -101,7 +101,8 @@ export class LeaderFinder {
     this.#spread ||= SPREAD_OPS.has(op)
     if (op !== OP.acquire || this.#spread || nowMs < this.#dueMs || nowMs < this.#overloadEndMs) return
     if (this.#current === null || this.#connection !== null) return
-    if (this.#deps.isAttached()) {
+    // A stall would be taken for the current member's latency.
+    if (this.#deps.isAttached() || this.#deps.environment.stalls.stepMs > NEARBY_MS) {
       this.#postpone(DELAY_MS.first)
       return
     }
@@ -152,11 +153,13 @@ export class LeaderFinder {
 
   #dialSpare(leader: Endpoint): void {
     const { endpoints, environment, hello } = this.#deps
+    const monotonicMs = environment.clocks.monotonicMs()
     this.#dial(leader, hello, (welcome) => {
+      const roundTripMs = this.#connection!.roundTrips.longestMs - environment.stalls.since({ monotonicMs }).longestMs
       // The address is a load balancer after all, and the member has closed the session's older connection.
       if (welcome.memberId === this.#current!.welcome.memberId) this.#adopt(welcome)
       else if (endpoints.find(welcome.leaderUrl) !== leader) this.cancel()
-      else if (this.#connection!.roundTrips.longestMs > Math.max(this.#acquireMs, NEARBY_MS)) this.cancel()
+      else if (roundTripMs > Math.max(this.#acquireMs, NEARBY_MS)) this.cancel()
       else {
         this.#spare = { welcome, expiry: environment.clocks.after(SPARE_MS, () => this.cancel()) }
         this.switchIfIdle()

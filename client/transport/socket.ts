@@ -25,6 +25,8 @@ removeRequireShim()
 
 /** The callbacks through which a {@link Socket} reports to the client. */
 export interface SocketEvents {
+  /** How long the client's event loop may be blocked before it handles an event. */
+  readonly stallMs?: number
   /** The TCP connection was accepted. That does not prove that the member is running. */
   reached?(): void
   /** The member reports that this connection is waiting in its queue of new connections. */
@@ -61,6 +63,8 @@ export interface Socket {
 export type Dial = (endpoint: string, events: SocketEvents, tls?: TlsContext) => Socket
 
 const CLOSE_MS = 1_000
+/** How long one of a name's addresses is tried. Node's timer would also expire on a connection made during a stall. */
+const ADDRESS_MS = 250
 /** How much of an HTTP error response is kept. */
 const RESPONSE_CHARS_MAX = 4_096
 /** Errors that redialing would not fix. */
@@ -84,7 +88,7 @@ export function webSocketDialer(lookup: Lookup): Dial {
 
 export const dialWebSocket: Dial = webSocketDialer(coalescingLookup())
 
-function socketOptions(url: URL, addresses: RotatingLookup, tls: TlsContext | undefined) {
+function socketOptions(url: URL, addresses: RotatingLookup, tls: TlsContext | undefined, stallMs = 0) {
   const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
   return {
     perMessageDeflate: false,
@@ -94,6 +98,9 @@ function socketOptions(url: URL, addresses: RotatingLookup, tls: TlsContext | un
     lookup: addresses.lookupFor(url.host),
     // Falls back to the next address if one refuses the connection or is unreachable.
     autoSelectFamily: true,
+    ...(2 * stallMs > ADDRESS_MS && {
+      autoSelectFamilyAttemptTimeout: Math.min(Math.ceil(2 * stallMs), LIMITS.ttlMsMax),
+    }),
     ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
     ...(tls !== undefined && isSecure && { secureContext: tls.context as SecureContext }),
     ...(tls?.servername !== undefined && { servername: tls.servername }),
@@ -127,7 +134,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     })
     request.end()
   }
-  const ws = new WebSocket(url, { ...socketOptions(url, addresses, tls), finishRequest })
+  const ws = new WebSocket(url, { ...socketOptions(url, addresses, tls, events.stallMs), finishRequest })
   ws.on('open', () => events.opened())
   ws.on('message', (data, isBinary) => {
     if (isBinary && data instanceof Uint8Array) return events.message(data)

@@ -1,0 +1,147 @@
+/**
+ * Keeps a socket open to every endpoint while a lease holder's event loop is often blocked. Each step of a dial (DNS,
+ * TCP, TLS, upgrade) takes such a process one blocking step, and in a rolling restart the next member may stop before
+ * the dial is complete. With a standby socket, a failover needs only the hello.
+ *
+ * Invariants: a standby socket has sent no hello, so it is not the client's session on any member. It never keeps the
+ * process alive.
+ */
+
+import type { Timer } from '../time/clocks.js'
+import { NO_CONTEXT } from '../util/context.js'
+import { dialAllowingStalls, HANDSHAKE_STALLS_MAX, type TransportEnvironment } from './connection.js'
+import type { Endpoint, Endpoints } from './endpoints.js'
+import type { Dial, Socket, SocketEvents } from './socket.js'
+
+/** With fewer endpoints, each gets several sockets: a DNS name or a load balancer may lead to several members. */
+const SOCKETS_MIN = 3
+const OPEN_MS = 3_000
+
+/** The place of one socket, which is dialed again whenever it has ended or been taken. */
+interface Slot {
+  readonly endpoint: Endpoint
+  dialedMs: number
+  spare: Spare | null
+}
+
+interface Spare {
+  readonly socket: Socket
+  readonly timeout: Pick<Timer, 'cancel'>
+  open: boolean
+  /** Receives the socket's events once it has been taken. */
+  owner: SocketEvents | null
+}
+
+export class StandbySockets {
+  readonly #environment: TransportEnvironment
+  readonly #endpoints: Endpoints
+  readonly #onOpen: () => void
+  /** Empty unless sockets are being kept. */
+  #slots: Slot[] = []
+  #untilMs = 0
+  /** The least time between two dials of a slot. */
+  #redialMs = 0
+  #timer: Timer | null = null
+
+  /** `onOpen` is called whenever a socket becomes ready to be taken. */
+  constructor(environment: TransportEnvironment, endpoints: Endpoints, onOpen: () => void) {
+    this.#environment = environment
+    this.#endpoints = endpoints
+    this.#onOpen = onOpen
+  }
+
+  /** Keeps the sockets for at least `forMs`, and dials each at most once in `redialMs`. */
+  keep(forMs: number, redialMs: number): void {
+    this.#untilMs = Math.max(this.#untilMs, this.#environment.clocks.monotonicMs() + forMs)
+    this.#redialMs = this.#slots.length === 0 ? redialMs : Math.min(this.#redialMs, redialMs)
+    if (this.#slots.length > 0) return
+    const { all } = this.#endpoints
+    this.#slots = Array.from({ length: Math.max(SOCKETS_MIN, all.length) }, (_, i) => ({
+      endpoint: all[i % all.length]!,
+      dialedMs: Number.NEGATIVE_INFINITY,
+      spare: null,
+    }))
+    this.#tick()
+  }
+
+  /**
+   * Takes the open socket whose endpoint failed longest ago, avoiding `except` unless it is the only endpoint. Call
+   * `dial` at once, to receive its events.
+   */
+  take(except: Endpoint | null): { readonly endpoint: Endpoint; readonly dial: Dial } | null {
+    let best: Slot | null = null
+    for (const slot of this.#slots) {
+      const { endpoint, spare } = slot
+      if (!spare?.open || endpoint.wrongCluster || (endpoint === except && this.#endpoints.count > 1)) continue
+      if (best === null || endpoint.failedMs < best.endpoint.failedMs) best = slot
+    }
+    if (best === null) return null
+    const spare = best.spare!
+    best.spare = null
+    this.#refill(best)
+    const dial: Dial = (_url, events) => {
+      spare.owner = events
+      this.#environment.clocks.next(() => spare.open && events.opened())
+      return spare.socket
+    }
+    return { endpoint: best.endpoint, dial }
+  }
+
+  /** Closes the sockets that have not been taken. Safe to call twice. */
+  close(): void {
+    this.#timer?.cancel()
+    for (const slot of this.#slots.splice(0)) this.#drop(slot)
+  }
+
+  readonly #tick = (): void => {
+    const { clocks } = this.#environment
+    if (clocks.monotonicMs() >= this.#untilMs) {
+      this.close()
+      return
+    }
+    for (const slot of this.#slots) this.#refill(slot)
+    this.#timer = clocks.after(this.#redialMs, this.#tick)
+  }
+
+  #refill(slot: Slot): void {
+    const { clocks, stalls } = this.#environment
+    const nowMs = clocks.monotonicMs()
+    if (slot.spare !== null || slot.endpoint.wrongCluster || nowMs - slot.dialedMs < this.#redialMs) return
+    slot.dialedMs = nowMs
+    const fail = (): void => {
+      if (slot.spare !== spare) return
+      this.#drop(slot)
+      this.#refill(slot)
+    }
+    const events: SocketEvents = {
+      opened: () => {
+        if (slot.spare !== spare) return
+        spare.timeout.cancel()
+        spare.open = true
+        this.#onOpen()
+      },
+      // Before the hello, a member sends nothing but a rejection.
+      message: (bytes) => (spare.owner === null ? fail() : spare.owner.message(bytes)),
+      pong: () => spare.owner?.pong(),
+      ended: (reason) => {
+        spare.open = false
+        if (spare.owner === null) fail()
+        else spare.owner.ended(reason)
+      },
+    }
+    const spare: Spare = {
+      socket: NO_CONTEXT.runInAsyncScope(() => dialAllowingStalls(this.#environment)(slot.endpoint.url, events)),
+      timeout: stalls.timeout(OPEN_MS, HANDSHAKE_STALLS_MAX, fail),
+      open: false,
+      owner: null,
+    }
+    slot.spare = spare
+  }
+
+  #drop(slot: Slot): void {
+    const { spare } = slot
+    slot.spare = null
+    spare?.timeout.cancel()
+    spare?.socket.terminate()
+  }
+}

@@ -1,0 +1,172 @@
+/** A holder whose work blocks the event loop for up to a tenth of the TTL keeps its lease, whatever the TTL. */
+import { type Client, createClient } from '@leasehold/client'
+import { SeededRandom, TestMachine } from '@leasehold/client/testing'
+import { LIMITS, OK, OP } from '@leasehold/protocol'
+import t from '#tap'
+import { scaled } from '../../support/effort.js'
+import { BusyProcess, type Listener } from '../support/busy-process.js'
+import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+
+const TTLS_MS = [LIMITS.ttlMsMin, 1_000, 10_000, 30_000, 600_000, LIMITS.ttlMsMax]
+
+interface Setup {
+  readonly ttlMs: number
+  readonly dns?: boolean
+  /** One endpoint, which passes each connection to the next member that is up. */
+  readonly balanced?: boolean
+  readonly seed?: number
+}
+
+class World {
+  readonly cluster = new FakeCluster()
+  readonly process = new BusyProcess(this.cluster.time)
+  readonly client: Client
+  readonly #ttlMs: number
+  readonly #starts = new Map<FakeMember, number>()
+  #balanced = 0
+
+  constructor({ ttlMs, dns = true, balanced = false, seed = 1 }: Setup) {
+    const { members, state } = this.cluster
+    this.#ttlMs = ttlMs
+    for (const member of members) {
+      member.answer = (request) => {
+        const answer = state.execute(request)
+        return request.op === OP.renew ? [OK, answer[1], ttlMs, ttlMs, false, 'h'] : answer
+      }
+    }
+    const find = (url: string): Listener | null => {
+      const up = members.filter(({ listening }) => listening)
+      const member = balanced ? up[this.#balanced++ % up.length] : up.find((one) => one.url === url)
+      return member === undefined ? null : this.#listenerOf(member)
+    }
+    const random = new SeededRandom(seed)
+    this.client = createClient(
+      { endpoints: balanced ? [FakeCluster.BALANCER] : members.map(({ url }) => url) },
+      { clocks: this.process, dial: this.process.dialer(find, { dns }), randomBytes: (count) => random.bytes(count) },
+    )
+  }
+
+  /** The member that received the last request. */
+  get used(): FakeMember {
+    const lastMs = ({ received }: FakeMember) => received.at(-1)?.atMs ?? -1
+    return this.cluster.members.reduce((a, b) => (lastMs(b) > lastMs(a) ? b : a))
+  }
+
+  get renewals(): number {
+    return this.cluster.members.reduce((sum, member) => sum + member.got(OP.renew).length, 0)
+  }
+
+  /** Runs `work` under the lease, and returns the message of its loss, or null. */
+  hold(work: () => Promise<void>): Promise<string | null> {
+    const held = this.client.withLease('n', { ttl: this.#ttlMs, renewFor: '300d' }, work)
+    const outcome = held.then(() => null).catch((error: Error) => error.message)
+    return this.cluster.time.until(outcome, 100 * this.#ttlMs + 60_000)
+  }
+
+  async work(steps: number, stepMs: number): Promise<void> {
+    for (let step = 0; step < steps; step++) await this.process.step(stepMs)
+  }
+
+  restart(member: FakeMember, downMs: number): void {
+    member.sendAway('SHUTTING_DOWN')
+    member.listening = false
+    this.#starts.set(member, (this.#starts.get(member) ?? 0) + 1)
+    this.cluster.time.after(0.3, () => member.kill())
+    this.cluster.time.after(downMs, () => {
+      member.listening = true
+    })
+  }
+
+  #listenerOf(member: FakeMember): Listener {
+    const starts = this.#starts.get(member)
+    return {
+      machine: new TestMachine(this.cluster.time),
+      network: member.network,
+      accept: (socket) => member.accept(socket),
+      isUp: () => this.#starts.get(member) === starts,
+    }
+  }
+}
+
+for (const balanced of [false, true]) {
+  t.test(`it survives a rolling restart at any pace, with ${balanced ? 'one endpoint' : 'three'}`, async (t) => {
+    const random = new SeededRandom(1)
+    const lost: string[] = []
+    for (const ttlMs of TTLS_MS) {
+      for (let seed = 0; seed < scaled(42, 14); seed++) {
+        const stepMs = ttlMs / [10, 10, 10, 12, 16, 25, 40][seed % 7]!
+        const world = new World({ ttlMs, balanced, dns: seed % 3 > 0, seed })
+        const { time, members } = world.cluster
+        const startMs = (5 + 4 * random.next()) * stepMs
+        const periodMs = (0.2 + 7 * random.next() ** 2) * stepMs
+        const downMs = (0.3 + 0.65 * random.next()) * periodMs
+        time.after(startMs, () => {
+          const order = [...members].sort(() => random.next() - 0.5)
+          for (const [i, member] of order.entries()) time.after(i * periodMs, () => world.restart(member, downMs))
+        })
+        const error = await world.hold(() => world.work(45, stepMs))
+        const steps = (ms: number) => (ms / stepMs).toFixed(2)
+        if (error !== null) lost.push(`${ttlMs}/${stepMs} #${seed}: ${[startMs, periodMs, downMs].map(steps)} ${error}`)
+      }
+    }
+    t.same(lost, [])
+  })
+}
+
+t.test('it survives a restart at any time after its steps begin', async (t) => {
+  const lost: string[] = []
+  for (const idleMs of [0, 1_500, 3_200, 3_300]) {
+    for (let atMs = 100; atMs < 6_000; atMs += 450) {
+      const world = new World({ ttlMs: 10_000 })
+      const error = await world.hold(async () => {
+        await new Promise<void>((resolve) => world.process.after(idleMs, resolve))
+        world.cluster.time.after(atMs, () => world.restart(world.used, 5_000))
+        await world.work(20, 1_000)
+      })
+      if (error !== null) lost.push(`idle for ${idleMs} ms, restart after ${atMs} ms`)
+    }
+  }
+  t.same(lost, [])
+})
+
+t.test('it leaves a member that hangs', async (t) => {
+  for (const ttlMs of [10_000, 30_000, LIMITS.ttlMsMax]) {
+    const world = new World({ ttlMs })
+    world.cluster.time.after(0.85 * ttlMs, () => world.used.freeze())
+    t.equal(await world.hold(() => world.work(30, ttlMs / 10)), null, `${ttlMs} ms`)
+  }
+})
+
+t.test('extra renewals and connections last only while it is busy', async (t) => {
+  const world = new World({ ttlMs: 10_000 })
+  const open = () => world.cluster.members.reduce((sum, member) => sum + member.open.length, 0)
+  const measure = async (work: Promise<void>) => {
+    const before = world.renewals
+    await work
+    return { renewals: world.renewals - before, open: open() }
+  }
+  const idle = (ms: number) => new Promise<void>((resolve) => world.process.after(ms, resolve))
+  const error = await world.hold(async () => {
+    t.same(await measure(idle(20_000)), { renewals: 6, open: 1 }, 'idle')
+    t.same(await measure(world.work(200, 100)), { renewals: 6, open: 1 }, 'short steps')
+    t.same(await measure(world.work(20, 1_000)), { renewals: 19, open: 4 }, 'long steps')
+    await idle(16_000)
+    t.same(await measure(idle(19_800)), { renewals: 6, open: 1 }, 'idle again')
+    await world.work(6, 1_000)
+  })
+  t.equal(error, null)
+  await world.cluster.time.until(world.client.close())
+  await world.cluster.time.advance(10)
+  t.equal(open(), 0, 'closed')
+})
+
+t.test('a handshake that waits for many stalls is not given up', async (t) => {
+  for (const balanced of [false, true]) {
+    for (const stepMs of [20, 150, 260, 990, 4_000, 100_000]) {
+      const world = new World({ ttlMs: 1_000, balanced })
+      const ready = world.client.ready()
+      await world.cluster.time.until(Promise.all([ready, world.work(10, stepMs)]))
+      t.equal(world.process.dials, 1, `steps of ${stepMs} ms`)
+    }
+  }
+})
