@@ -18,7 +18,7 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from leasehold import Client, LeaseholdError, _clock, _sequences, _timers, _transport
+from leasehold import Client, LeaseholdError, _clock, _runtime, _sequences, _timers, _transport
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
@@ -162,10 +162,15 @@ class Stub:
     def __init__(self, test, handle, close_after_response=False):
         self.handle, self.close_after_response = handle, close_after_response
         self.requests, self.connections, self.closed = [], 0, 0
+        self._serving = threading.local()
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
         test.addCleanup(self.listener.close)
         threading.Thread(target=self._accept, daemon=True).start()
+
+    def connected(self):
+        """For `handle`: whether the client still waits for the response."""
+        return not _runtime.is_ready(self._serving.sock, write=False, timeout=0)
 
     def _accept(self):
         try:
@@ -177,6 +182,7 @@ class Stub:
             pass
 
     def _serve(self, sock):
+        self._serving.sock = sock
         try:
             with sock:
                 while request := sock.recv(65536):

@@ -110,7 +110,7 @@ class RenewForTest(BlockCase):
 
     def test_an_expiry_is_logged_even_if_the_timer_never_ran_and_the_work_raises(self):
         with (
-            mock.patch.object(_timers.Timers, "schedule"),
+            mock.patch.object(_timers.Timers, "schedule", return_value=math.inf),
             self.assertLogs("leasehold") as logs,
             self.assertRaises(KeyError),
             self.client.lease(self.name, ttl=1000),

@@ -133,7 +133,7 @@ class LanesTest(Case):
         with mock.patch.object(_transport, "WAIT_MAX", 0.01), mock.patch.object(lease, "WAIT_MAX", 0.01):
             client.acquire(self.name, ttl=600)
             self.fails("LEASE_HELD", client.acquire, self.name, wait=1.5)
-        self.assertEqual(len({re.search(rb"Idempotency-Key: \w+", one)[0] for one in proxy.requests}), 2)
+        self.assertEqual(len({re.search(rb"(Idempotency-Key|-Sequence): \S+", one)[0] for one in proxy.requests}), 2)
         self.assertEqual(member.waiters(self.name), 0)
 
     def test_lead_warns_while_it_cannot_reach_the_cluster(self):

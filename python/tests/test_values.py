@@ -9,6 +9,7 @@ from support import ROOT, Case, shared_member
 
 import leasehold
 from leasehold import lease_name
+from leasehold.quota_settings import parse_rate
 
 
 class ValuesTest(Case):
@@ -40,6 +41,20 @@ class ValuesTest(Case):
         client.lead(self.name, lambda _: "stop", ttl=10 * minute, ensure=minute)
         client.pool(self.name, max_age=minute)
         self.fails("INVALID_ARGUMENT", client.acquire, self.name, wait=-minute)
+
+    def test_an_error_about_a_duration_names_the_unit(self):
+        client = self.connect(shared_member().url)
+        for options, bounds in (({"ttl": "10s"}, "from 0.1 to 86400"), ({"wait": -1}, "from 0 up")):
+            error = self.fails("INVALID_ARGUMENT", client.acquire, self.name, **options)
+            self.assertIn(f"must be a number of seconds {bounds},", str(error))
+        error = self.fails("INVALID_ARGUMENT", client.lease(self.name, renew_for=0).__enter__)
+        self.assertIn("seconds from 0.001 to 31536000,", str(error))
+
+    def test_a_rate_without_a_unit_warns(self):
+        with self.assertLogs("leasehold") as logs:
+            self.assertEqual([parse_rate(text)["perMs"] for text in ("5/900", "5/900s", "5/m")], [900, 900_000, 60_000])
+        [warning] = logs.output
+        self.assertIn('"5/900" has no unit of time, so it is read as 5/900ms; add a unit, such as 5/900s', warning)
 
     def test_errors_survive_pickling_and_copying(self):
         protocols = range(pickle.HIGHEST_PROTOCOL + 1)

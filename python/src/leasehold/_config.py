@@ -42,8 +42,9 @@ def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = ma
     """Returns a duration in seconds."""
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not low <= seconds <= high:
+        bounds = f"from {low:g} up" if high == math.inf else f"from {low:g} to {high:.10g}"
         raise InvalidArgumentError(
-            f"{what} must be a number of seconds from {low:g} to {high:g}, or such a timedelta; got {value!r:.80}"
+            f"{what} must be a number of seconds {bounds}, or such a timedelta; got {value!r:.80}"
         )
     return seconds
 

@@ -1,12 +1,15 @@
 """A minimal HTTP/1.1 client connection on a non-blocking socket, for both runtimes.
 
-One deadline bounds a whole exchange, and responses are bounded in size. It uses no proxy and follows no redirect.
+One deadline, on the runtime's clock, bounds a whole exchange, and responses are bounded in size. It uses no proxy and
+follows no redirect.
+
 TLS runs on memory buffers, because gevent's TLS sockets differ from the standard ones and reject older contexts.
 """
 
 from __future__ import annotations
 
 import errno
+import math
 import os
 import re
 import socket
@@ -25,6 +28,7 @@ T = TypeVar("T")
 _HEAD_MAX = 64 * 1024
 _BODY_MAX = 8 * 1024 * 1024
 _LATE_REST_MAX = 0.1  # How long the rest of a late response may take.
+_FIRST_WAIT = 0.05  # Waits begin short, so that a stall of this process can be told from a slow response.
 _IDLE_MAX = 30.0  # Members close idle connections after 65 s, and most proxies after 60 s.
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()
 
@@ -59,7 +63,7 @@ class Connection:
     async def open(
         cls, runtime: Runtime, endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None, deadline: float
     ) -> Connection:
-        await endpoint.resolve(runtime, (deadline - time.monotonic()) / 2)
+        await endpoint.resolve(runtime, (deadline - runtime.now()) / 2)
         addresses = endpoint.addresses
         for index, address in enumerate(addresses):
             connection = None
@@ -74,7 +78,7 @@ class Connection:
                 if not isinstance(error, OSError) or not is_io_failure(error):
                     raise
                 endpoint.skip(address)
-                if index == len(addresses) - 1 or time.monotonic() >= deadline:
+                if index == len(addresses) - 1 or runtime.now() >= deadline:
                     raise
         raise NetworkError("the name has no address")
 
@@ -105,12 +109,12 @@ class Connection:
 
     async def late_response(self) -> tuple[int, dict[str, str], bytes] | None:
         """After `exchange` has timed out, returns the response if it has begun to arrive."""
-        self._deadline = 0.0
+        self._deadline = -math.inf
         try:
             await self._receive()
         except DeadlineError:
             return None
-        self._deadline = time.monotonic() + _LATE_REST_MAX
+        self._deadline = self.runtime.now() + _LATE_REST_MAX
         return await self._response()
 
     async def _response(self) -> tuple[int, dict[str, str], bytes]:
@@ -162,16 +166,18 @@ class Connection:
 
     async def _when_ready(self, operation: Callable[..., T], argument: object, write: bool = False) -> T:
         """Tries before it checks the deadline, so a response that arrived while this process was stalled counts."""
+        step = _FIRST_WAIT
         while True:
             try:
                 return operation(argument)
             except BlockingIOError as error:
                 if not is_io_failure(error):
                     raise
-            left = self._deadline - time.monotonic()
+            left = self._deadline - self.runtime.now()
             if left <= 0:
                 raise DeadlineError("no response in time")
-            await self.runtime.ready(self._socket, write, left)
+            await self.runtime.ready(self._socket, write, min(left, step))
+            step *= 4
 
     async def _receive(self) -> None:
         if self._tls is None:

@@ -44,11 +44,12 @@ class Refunds:
             if self._wakeup is not None:
                 return None
             wakeup = self._wakeup = Wakeup()
-        atexit.register(self._flush_at_exit)
+            _working.add(self)
         try:
             threading.Thread(target=self._work, args=(wakeup,), name="leasehold-refunds", daemon=True).start()
         except RuntimeError as error:
             self._wakeup = None
+            _working.discard(self)
             _warn(what, error)
 
     async def flush(self, runtime: Runtime) -> None:
@@ -59,7 +60,7 @@ class Refunds:
         while self._wakeup is not None and time.monotonic() < self._flushed_at + _FLUSH_MAX:
             await runtime.sleep(0.005)
 
-    def _flush_at_exit(self) -> None:
+    def flush_at_exit(self) -> None:
         if self._pid == os.getpid():
             run(self.flush(Runtime()))
 
@@ -68,7 +69,7 @@ class Refunds:
         while self._pid == os.getpid():  # Greenlets survive a fork.
             with lock():
                 if not self._jobs:
-                    atexit.unregister(self._flush_at_exit)
+                    _working.discard(self)
                     self._wakeup = None
                     return
                 added, what, job = self._jobs.popleft()
@@ -89,6 +90,15 @@ class Refunds:
                 if self._flushed_at == math.inf:
                     run(wakeup.wait(pause))
                     pause = min(_PAUSE_MAX, 2 * pause)
+
+
+_working: set[Refunds] = set()
+
+
+@atexit.register  # Once: `atexit.unregister` leaves a slot behind, which every later call scans.
+def _flush_at_exit() -> None:
+    for refunds in list(_working):
+        refunds.flush_at_exit()
 
 
 def _warn(what: str, reason: object) -> None:

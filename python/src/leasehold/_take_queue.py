@@ -12,7 +12,6 @@ Invariant: a queue exists while it has takes, and whoever changes its first take
 
 from __future__ import annotations
 
-import asyncio
 import math
 import time
 import uuid
@@ -21,7 +20,7 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
 
-from ._runtime import AsyncioRuntime, Runtime, Wakeup, lock
+from ._runtime import Runtime, Wakeup, lock
 from ._take_request import TakeRequest, refund
 from ._takes import TOKENS_MAX, Admission, Take
 from ._transport import Transport, jitter
@@ -100,8 +99,7 @@ class WaitingTake:
         runtime, self._since = transport.runtime, time.monotonic()
         self._waiter = _Waiter(take, self._since + wait, runtime.wakeup())
         # A take on an event loop that has stopped must not hold up those on another.
-        loop = asyncio.get_running_loop() if isinstance(runtime, AsyncioRuntime) else None
-        self._key_target = name, take.key, loop
+        self._key_target = name, take.key, runtime.loop()
         self._target: Hashable = self._key_target
         with lock():
             self._state = _states.get(runtime) or _states.setdefault(runtime, _ClientState())

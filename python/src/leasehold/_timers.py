@@ -80,7 +80,8 @@ class Timers:
     def running(self) -> bool:
         return self._wakeup is not None
 
-    def schedule(self, function: Callable[[], None], delay: float) -> None:
+    def schedule(self, function: Callable[[], None], delay: float) -> float:
+        """Returns the `time.monotonic()` at which it is due."""
         with lock():
             at = time.monotonic() + min(delay, _PERIOD)
             heapq.heappush(self._heap, (at, next(self._sequence), function))
@@ -89,6 +90,7 @@ class Timers:
                 self._start()
             elif self._heap[0][0] == at:
                 self._wakeup.set()
+            return at
 
     def cancel(self, function: Callable[[], None]) -> None:
         with lock():

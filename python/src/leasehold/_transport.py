@@ -21,6 +21,7 @@ from ._lanes import Lane, Lanes
 from ._refunds import Refunds
 from ._runtime import Runtime, Wakeup, lock
 from ._sequences import Sequences, sequences_of
+from ._stalls import StallMeter
 from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
@@ -65,6 +66,10 @@ class Call:
     """Sent by one of this library's threads, which blocks even if the client is for asyncio."""
     not_after: float = math.inf
     """Time queued for a connection extends the timeout, but not beyond this `time.monotonic()`."""
+    expires: float = math.inf
+    """Stalls of this process extend the timeout and `not_after`, but not beyond this `time.monotonic()`."""
+    superseded: Callable[[], bool] | None = None
+    """Once it returns true, the call raises `SupersededError` instead of waiting."""
     logged: bool = False
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
     waiting_since: float | None = None
@@ -126,11 +131,12 @@ class _Sending:
     """What one `send` holds. Both methods are idempotent."""
 
     call: Call
-    runtime: Runtime
+    runtime: StallMeter
     lanes: Lanes
     lane: Lane
     caller: Wakeup
     deadline: float
+    """On the clock of `runtime`, like every timeout of an attempt."""
     wait: _Wait | None
     connection: Connection | None = None
     unanswered: list[_Unanswered] = field(default_factory=list)
@@ -220,6 +226,10 @@ class Transport:
     def holder(self) -> str:
         return self._name or f"{socket.gethostname()}:{os.getpid()}"
 
+    def check_open(self) -> None:
+        if self._closed:
+            raise LeaseholdError("CLOSED", "the client is closed; create a new one")
+
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
         return await self._send(call, self.timeout if timeout is None else timeout, cleanup, None)
@@ -249,21 +259,23 @@ class Transport:
             raise
 
     async def _send(self, call: Call, timeout: float, cleanup: bool, wait: _Wait | None) -> Reply:
-        state, started = self._state, time.monotonic()
+        state = self._state
         runtime, lanes = Runtime() if call.background else state.runtime, state.lanes
         lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
-        sending = _Sending(call, runtime, lanes, lane, runtime.wakeup(), started + timeout, wait)
+        meter = StallMeter(runtime, call.expires, call.superseded)
+        sending = _Sending(call, meter, lanes, lane, runtime.wakeup(), meter.now() + timeout, wait)
         try:
             reply = await self._retry(sending, cleanup)
             sending.close()
         except BaseException as error:
             sending.close()
             if sending.unanswered and isinstance(error, LeaseholdError):
-                waited = time.monotonic() - (sending.deadline - timeout)
+                waited = meter.now() - (sending.deadline - timeout)
                 state.write_patience = min(_PATIENCE_MAX, max(state.write_patience, _PATIENCE_FACTOR * waited))
             raise
         if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
-            state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * (self.clock.now() - reply.sent))
+            took = max(0.0, self.clock.now() - reply.sent - meter.stalled)
+            state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * took)
         return reply
 
     async def _admit(self, sending: _Sending) -> None:
@@ -280,11 +292,11 @@ class Transport:
             sending.deadline = min(sending.call.not_after, deadline + max(0.0, lane.answered_at - queued_at))
             if sending.caller in lane.admitted:
                 return
-            if (left := sending.deadline - time.monotonic()) <= 0:
+            if (left := sending.deadline - sending.runtime.now()) <= 0:
                 code = "OVERLOADED" if sending.deadline == sending.call.not_after else "UNREACHABLE"
                 detail = f"all {lane.size} of this client's connections for such requests are waiting for a response"
                 raise LeaseholdError(code, detail, True, "unknown" if sending.call.maybe_executed else "no")
-            await sending.caller.wait(left)
+            await sending.runtime.wait(sending.caller, left)
 
     async def _retry(self, sending: _Sending, cleanup: bool) -> Reply:
         state, call, started = self._state, sending.call, time.monotonic()
@@ -293,8 +305,8 @@ class Transport:
         refusal: LeaseholdError | None = None
         while True:
             await self._admit(sending)
-            if self._closed and not cleanup:
-                raise LeaseholdError("CLOSED", "the client is closed; create a new one")
+            if not cleanup:
+                self.check_open()
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
             attempt, sending.timed_out = attempt + 1, False
@@ -326,7 +338,7 @@ class Transport:
                     while state.endpoints[0] is not endpoint and state.idle[endpoint]:
                         state.idle[endpoint].pop().close()
             # An attempt that the deadline cuts short is no sign of an outage, on which the caller may fail open.
-            if refusal is not None and sending.timed_out and time.monotonic() >= sending.deadline:
+            if refusal is not None and sending.timed_out and sending.runtime.now() >= sending.deadline:
                 error = refusal
             refusal = error if error.code == "LIMIT_REACHED" else None
             error.executed = "unknown" if call.maybe_executed else "no"
@@ -342,11 +354,12 @@ class Transport:
                 delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
             # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
             free = delay == 0 or call.persistent or sending.timed_out
-            if time.monotonic() + delay >= sending.deadline or not (free or self._spend()):
+            if sending.runtime.now() + delay >= sending.deadline or not (free or self._spend()):
                 raise error
             if sending.wait is not None and time.monotonic() - started >= min(self.timeout, _WARNING_INTERVAL):
                 self._warn_of_outage(call, error)
-            await sending.runtime.sleep(delay)
+            if delay > 0:  # On a busy event loop, even a sleep of no time is slow.
+                await sending.runtime.sleep(delay)
 
     def _warn_of_outage(self, call: Call, error: LeaseholdError) -> None:
         """A long wait raises nothing, so a wrong endpoint would otherwise look like a busy lease."""
@@ -369,15 +382,7 @@ class Transport:
                 call.on_success()
             return reply
 
-        async def send_despite_interruption() -> Reply | LeaseholdError:
-            try:
-                return await send(timeout)
-            except BaseException as error:
-                if not isinstance(error, GeneratorExit):
-                    await send(min(timeout, CLEANUP_TIMEOUT))
-                raise
-
-        return await self.runtime.shielded(send_despite_interruption())
+        return await self.runtime.complete(send, timeout, CLEANUP_TIMEOUT)
 
     async def flush(self, limit: int = _CLEANUPS_MAX) -> None:
         """Repeats the cleanups that failed, until one fails again."""
@@ -443,10 +448,12 @@ class Transport:
                 waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
                 call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
             # A call that cannot be repeated gains nothing by giving up early.
-            until = min(deadline, time.monotonic() + patience) if call.repeatable or wait else deadline
+            until = min(deadline, sending.runtime.now() + patience) if call.repeatable or wait else deadline
             if call.attempts is not None:
                 attempt = call.attempts = call.attempts + 1
-            request = self._encode(endpoint, call, attempt, deadline if call.logged else until)
+            request = self._encode(
+                endpoint, call, attempt, (deadline if call.logged else until) - sending.runtime.now()
+            )
             earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
             reply = self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier)
             with lock():
@@ -473,7 +480,7 @@ class Transport:
     async def _connect(self, sending: _Sending, endpoint: Endpoint, patience: float) -> Connection:
         """Sets `sending.connection` to an idle connection or a new one."""
         runtime, idle = sending.runtime, self._state.idle[endpoint]
-        await self._secrets.refresh(runtime, min(patience, sending.deadline - time.monotonic()))
+        await self._secrets.refresh(runtime, min(patience, sending.deadline - runtime.now()))
         with lock():
             # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
             while len(idle) > int(sending.wait is not None):
@@ -482,7 +489,7 @@ class Transport:
                     connection.runtime = runtime
                     return connection
                 connection.close()
-        until = min(sending.deadline, time.monotonic() + patience)
+        until = min(sending.deadline, runtime.now() + patience)
         sending.connection = await Connection.open(runtime, endpoint, self._secrets.context, self._server_name, until)
         return sending.connection
 
@@ -511,7 +518,7 @@ class Transport:
                 raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
         return reply
 
-    def _encode(self, endpoint: Endpoint, call: Call, attempt: int, until: float) -> bytes:
+    def _encode(self, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
         fields = {name: value for name, value in (call.body or {}).items() if value is not None}
         try:
             body = b"" if call.body is None else json.dumps(fields, allow_nan=False).encode()
@@ -530,7 +537,7 @@ class Transport:
             # Another cluster may have issued the same fencing token to someone else.
             "Leasehold-Cluster-Id": self.cluster_id,
             "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
-            "Leasehold-Remaining-Ms": max(1, min(10_000, int((until - time.monotonic()) * 1000))),
+            "Leasehold-Remaining-Ms": max(1, min(10_000, int(remaining * 1000))),
             **call.headers,
         }
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if value)

@@ -1,7 +1,8 @@
 """What happens to a lease in the background: `renew_for`, the loss signal, and the warning of an expiry.
 
-Invariants: only `renew_for` extends a lease, and it sends nothing after its limit, so hung work loses the lease at most
-one TTL later. Nothing here releases a lease. Each listener is called at most once.
+Invariants: only `renew_for` extends a lease, apart from one backup for each renewal that the work has asked for. It
+sends nothing after its limit, so hung work loses the lease at most one TTL later. Nothing here releases a lease. Each
+listener is called at most once.
 """
 
 from __future__ import annotations
@@ -13,7 +14,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from ._config import Duration, check_seconds, log
-from ._runtime import lock, run
+from ._runtime import call_on_loop, lock, run
+from ._stalls import StallLog
 from ._timers import timers
 from ._transport import jitter
 from .errors import LeaseholdError, LeaseLostError
@@ -27,6 +29,9 @@ _RENEW_AT = 2 / 3  # Of the TTL left. That is the longest outage that the work s
 _RENEW_FOR_MAX = 365 * 86400.0
 _CHECK_INTERVAL = 2.0
 _CHECKS_PER_SECOND = 50
+# Fractions of the TTL.
+_PING_INTERVAL, _PING_INTERVAL_IN_RENEWAL = 1 / 4, 1 / 50
+_STALL_TO_REPORT = 1 / 10
 
 
 def check_renew_for(duration: Duration) -> float:
@@ -42,6 +47,20 @@ class Work:
     """On the grant's clock, which counts suspend."""
 
 
+@dataclass(eq=False)
+class Backup:
+    """A renewal on an event loop, which a thread repeats if the loop is blocked.
+
+    A new TLS connection takes a dozen turns of the loop, and other tasks may block each for a tenth of the TTL.
+    """
+
+    started: bool = False
+    renewed: bool = False
+
+    def has_renewed(self) -> bool:
+        return self.renewed
+
+
 class Watch:
     def __init__(self, grant: Grant) -> None:
         self._grant = grant
@@ -52,6 +71,11 @@ class Watch:
         # The earliest `time.monotonic()` for the next request of each kind. Infinite while one is in flight.
         self._renew_at = -math.inf
         self._check_at = time.monotonic() + _CHECK_INTERVAL
+        self._closed = False  # A renewal has found the client closed.
+        self._backups: list[Backup] = []
+        self.stalls = StallLog()
+        self._tick_at = math.inf  # When the timer is due.
+        self._pinged_at = math.inf  # When the event loop was asked for a sign of life, until it gives one.
 
     def start_work(self, work: Work) -> None:
         with lock():
@@ -76,6 +100,18 @@ class Watch:
         if self._grant.remaining() > 0:
             self._latest = max(running, key=lambda work: work.renew_until, default=Work())
 
+    def add_backup(self, backup: Backup) -> None:
+        with lock():
+            self._answer_ping()  # This runs on the loop. An earlier loop may have ended without an answer.
+            self._backups.append(backup)
+            self._schedule(self._grant.remaining())
+
+    def remove_backup(self, backup: Backup) -> None:
+        with lock():
+            if backup in self._backups:
+                self._backups.remove(backup)
+                self._schedule(self._grant.remaining())
+
     def listen(self, listener: Listener) -> Callable[[], None]:
         """Calls `listener`, which must not block, with the signal. Returns a function that removes it."""
 
@@ -93,6 +129,13 @@ class Watch:
         """What to do about a loss for this reason."""
         if reason not in ("expired", "unreachable"):
             return None
+        with lock():
+            self.stalls.add(min(self._tick_at, self._pinged_at))
+        if self.stalls.total < _STALL_TO_REPORT * self._grant.ttl:
+            return self._advice()
+        return f"this process or its event loop was stalled for {self.stalls.total:.1f} s or more; {self._advice()}"
+
+    def _advice(self) -> str:
         renew_for = self._latest.renew_for
         if renew_for is not None and self._limit() <= 0:
             return f"the work took longer than renew_for ({renew_for:g} s): raise it if the work needs more time"
@@ -102,13 +145,47 @@ class Watch:
             return "renew_for cannot renew while the process, or gevent's event loop, is blocked: raise ttl"
         return "call ensure() between the steps of the work, or set renew_for to the longest that it may take"
 
+    def _tick(self) -> None:
+        """Checks whether the event loop is blocked, and then updates."""
+        grant = self._grant
+        with lock():
+            if self._pinged_at < math.inf:
+                self._start_backups()
+            elif grant.loop is not None and grant.loop.is_running() and self._needs_loop():
+                self._pinged_at = time.monotonic()
+                call_on_loop(grant.loop, self._answer_ping)
+        self.update()
+
+    def _needs_loop(self) -> bool:
+        return self._grant.loop is not None and (bool(self._backups) or self._latest.renew_for is None)
+
+    def _answer_ping(self) -> None:
+        with lock():
+            self.stalls.add(self._pinged_at)
+            self._pinged_at = math.inf
+
+    def _start_backups(self) -> None:
+        due = [backup for backup in self._backups if not backup.started]
+        if due and self._grant.transport.lanes.renewers.submit(lambda: self._back_up(due)):
+            for backup in due:
+                backup.started = True
+
+    def _back_up(self, backups: list[Backup]) -> None:
+        try:
+            run(self._grant.renew(background=True))
+        except LeaseholdError as error:
+            log.debug("renewing %s failed: %s", self._grant.name, error)
+        else:
+            for backup in backups:
+                backup.renewed = True
+
     def update(self) -> None:
         """Acts on the grant's current state. The timer calls it, and so does whatever ends the grant."""
         grant = self._grant
         with lock():
             left = grant.remaining()
             signal = lost = grant.loss() if left == 0 else None
-            if lost is None and self._latest.renew_for is not None and self._limit() <= 0:
+            if lost is None and self._latest.renew_for is not None and (self._limit() <= 0 or self._closed):
                 signal = LeaseLostError(grant.name, grant.token, "expired", self.hint("expired"), left)
             listeners = []
             if signal is not None:
@@ -134,20 +211,24 @@ class Watch:
 
     def _send_due(self, left: float) -> None:
         now, lanes = time.monotonic(), self._grant.transport.lanes
-        if self._limit() > 0 and left <= _RENEW_AT * self._grant.ttl and now >= self._renew_at:
+        if self._limit() > 0 and not self._closed and left <= _RENEW_AT * self._grant.ttl and now >= self._renew_at:
             self._renew_at = math.inf if lanes.renewers.submit(self._renew) else now + self._grant.ttl / 10
         if self._listeners and now >= self._check_at and lanes.checkers.submit(self._check):
             self._check_at = math.inf
 
     def _schedule(self, left: float) -> None:
-        if left == 0 or not (self._running or self._listeners):
-            timers().cancel(self.update)
+        self.stalls.add(self._tick_at)
+        if left == 0 or not (self._running or self._listeners or self._backups):
+            timers().cancel(self._tick)
+            self._tick_at = math.inf
             return
-        delay = left
-        if self._latest.renew_for is not None and (self._listeners or self._limit() > 0):
-            due = max(left - _RENEW_AT * self._grant.ttl, self._renew_at - time.monotonic())
+        delay, ttl = left, self._grant.ttl
+        if self._latest.renew_for is not None and not self._closed and (self._listeners or self._limit() > 0):
+            due = max(left - _RENEW_AT * ttl, self._renew_at - time.monotonic())
             delay = min(left, due, self._limit())
-        timers().schedule(self.update, max(0.001, delay))
+        if self._needs_loop():
+            delay = min(delay, ttl * (_PING_INTERVAL_IN_RENEWAL if self._backups else _PING_INTERVAL))
+        self._tick_at = timers().schedule(self._tick, max(0.001, delay))
 
     def _renew(self) -> None:
         grant = self._grant
@@ -156,6 +237,7 @@ class Watch:
                 run(grant.renew(limit, background=True))
         except LeaseholdError as error:
             log.debug("renewing %s failed: %s", grant.name, error)
+            self._closed = error.code == "CLOSED"
             if self._limit() <= 0.001 and grant.remaining() > 0:
                 grant.renewal_error = None  # The limit cut it short, not an outage.
         finally:

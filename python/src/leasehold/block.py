@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
+import sys
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
 from typing import Any, TypeVar, cast
 
 from ._runtime import run
@@ -35,16 +36,37 @@ def _hold(acquisition: Acquisition) -> Iterator[Lease]:
         raise
 
 
-@asynccontextmanager
-async def _hold_async(acquisition: Acquisition) -> AsyncIterator[AsyncLease]:
+class _AsyncHold:
+    """Not an async generator: `asyncio.run` closes all of those at once, so it could release under running work."""
+
+    def __init__(self, acquisition: Acquisition) -> None:
+        self._acquisition = acquisition
+
+    async def __aenter__(self) -> AsyncLease:
+        try:
+            self._grant = await self._acquisition.acquire()
+            self._grant.watch.start_work(Work(self._acquisition.renew_for))
+            return AsyncLease(self._grant)
+        except BaseException:
+            await self._acquisition.abandon()
+            raise
+
+    async def __aexit__(self, error: type[BaseException] | None, *_: object) -> None:
+        try:
+            await self._grant.finish(report_loss=error is None)
+        except BaseException:
+            await self._acquisition.abandon()  # A signal handler may have interrupted the first.
+            raise
+
+
+def _first_step(generator: AsyncGenerator[Any, Any]) -> Awaitable[Any]:
+    """Hides the generator from the event loop, so that only its wrapper closes it, and does so under the lease."""
+    hooks = sys.get_asyncgen_hooks()
     try:
-        grant = await acquisition.acquire()
-        grant.watch.start_work(Work(acquisition.renew_for))
-        yield AsyncLease(grant)
-        await grant.finish(report_loss=True)
-    except BaseException:
-        await acquisition.abandon()
-        raise
+        sys.set_asyncgen_hooks(firstiter=None, finalizer=lambda _: None)
+        return generator.asend(None)
+    finally:
+        sys.set_asyncgen_hooks(*hooks)
 
 
 class LeaseBlock:
@@ -89,7 +111,7 @@ class AsyncLeaseBlock:
     async def __aenter__(self) -> AsyncLease:
         if self._entered is not None:
             raise RuntimeError(_USED)
-        self._entered = _hold_async(self._acquisition())
+        self._entered = _AsyncHold(self._acquisition())
         return await self._entered.__aenter__()
 
     async def __aexit__(self, *error: Any) -> None:
@@ -101,15 +123,15 @@ class AsyncLeaseBlock:
             raise _refusal(function, "it is not async; use Client.lease")
 
         async def call(*args: Any, **kwargs: Any) -> Any:
-            async with _hold_async(self._acquisition()):
+            async with _AsyncHold(self._acquisition()):
                 if not inspect.isawaitable(result := function(*args, **kwargs)):
                     raise _refusal(function, "its result is not awaitable; use Client.lease, or `async with` inside it")
                 return await result
 
         async def generate(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
-            async with _hold_async(self._acquisition()):
+            async with _AsyncHold(self._acquisition()):
                 generator = function(*args, **kwargs)
-                step = generator.asend(None)
+                step = _first_step(generator)
                 while True:  # `yield from` does not exist for async generators.
                     try:
                         value = await step

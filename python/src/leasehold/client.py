@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
 from ._clock import DRIFT_MIN, Clock
 from ._config import Duration, Endpoint, FilePath, Secrets, check_name, check_seconds
-from ._runtime import AsyncioRuntime, Runtime, run
+from ._event_loop import AsyncioRuntime
+from ._runtime import Runtime, run
 from ._takes import Admission
 from ._transport import Transport
 from .block import AsyncLeaseBlock, LeaseBlock
 from .errors import InvalidArgumentError
-from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Grant, Lease, LeaseOptions, lead
+from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, lead
 from .lease_info import LeaseInfo, get
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, take_all
@@ -115,11 +117,12 @@ class Client(_ClientBase):
         is renewed in the background for up to that long in each call. If the lease is lost, it campaigns again.
         """
 
-        async def call(grant: Grant) -> Decision:
-            return work(Lease(grant))
+        async def call(lease: Lease) -> Decision:
+            return work(lease)
 
         options.setdefault("wait", math.inf)
-        run(lead(Acquisition(self._transport, name, options, block=True), ensure, call))
+        acquisition = Acquisition(self._transport, name, options, block=True)
+        run(lead(acquisition, ensure, lambda grant: partial(call, Lease(grant))))
 
     def quota(self, name: str) -> Quota:
         """Returns a handle to an existing quota, without a request."""
@@ -138,7 +141,7 @@ class Client(_ClientBase):
         return Pool(self._transport, name, max_age)
 
     def close(self) -> None:
-        """Closes the connections. Leases that are still held can be released, but no longer renewed."""
+        """Closes the connections. Leases that are still held can be released, but are no longer renewed."""
         run(self._transport.close())
 
     def __enter__(self) -> Client:
@@ -178,15 +181,16 @@ class AsyncClient(_ClientBase):
         ensure: Duration | None = None,
         **options: Unpack[BlockOptions],
     ) -> None:
-        """See `Client.lead`."""
+        """See `Client.lead`. If an `on_lost` callback cancels the work, it campaigns again."""
 
-        def call(grant: Grant) -> Awaitable[Decision]:
-            if not isinstance(result := work(AsyncLease(grant)), Awaitable):
+        def call(lease: AsyncLease) -> Awaitable[Decision]:
+            if not isinstance(result := work(lease), Awaitable):
                 raise InvalidArgumentError("the work of AsyncClient.lead must be an async function")
             return result
 
         options.setdefault("wait", math.inf)
-        await lead(Acquisition(self._transport, name, options, block=True), ensure, call)
+        acquisition = Acquisition(self._transport, name, options, block=True)
+        await lead(acquisition, ensure, lambda grant: partial(call, AsyncLease(grant)))
 
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""

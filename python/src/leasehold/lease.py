@@ -14,6 +14,7 @@ import math
 import os
 import threading
 import time
+import weakref
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Literal, NoReturn, TypedDict
@@ -22,11 +23,14 @@ from ._clock import DRIFT_MIN, validity_ms
 from ._config import Duration, check_name, check_seconds, log, path_of
 from ._runtime import call_on_loop, lock, run
 from ._sequences import RequestId
+from ._stalls import SupersededError
+from ._term import Start, Term, current_term
 from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Call, Reply, Transport, jitter
-from ._watch import Watch, Work, check_renew_for
+from ._watch import Backup, Watch, Work, check_renew_for
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
+Round = Callable[[], Awaitable[Decision]]
 LossCallback = Callable[[LeaseLostError], object]
 _GRANT = ("token", "ttlMs", "remainingMs")
 
@@ -78,8 +82,13 @@ class Grant:
         self._ended_on_cluster = False
         self._kept: bool | None = None  # Set by the release: whether the lease lasted until then.
         self.renewal_error: LeaseholdError | None = None
+        self.failed_renewals: weakref.WeakSet[LeaseholdError] = weakref.WeakSet()
+        """Unlike `renewal_error`, it is not overwritten by a concurrent renewal."""
         self._early_renewal_at = -math.inf
         self._finished = False
+        self.loop = transport.runtime.loop()
+        """The event loop that last used it."""
+        self.term: Term | None = None
         self.watch = Watch(self)
 
     def remaining(self) -> float:
@@ -107,17 +116,24 @@ class Grant:
             clock = self.transport.clock
             expiry = clock.expiry(reply.sent, reply.body["remainingMs"], reply.body.get("clusterMs"))
             self._expiry, self.renewal_error = max(self._expiry, expiry), None
+            self.watch.stalls.clear()
             return self._expiry - clock.now() >= 0.001
 
     def _call(self, action: str, expect: tuple[str, ...] = (), patience: float = 1.0) -> Call:
         path = f"{path_of('leases', self.name)}/{action}"
         return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
-    async def send_renewal(self, within: float, background: bool = False) -> Reply:
-        """Renews the grant or claims the offer, leaving time to try other members if one is frozen."""
-        timeout = min(within, self.transport.timeout)
+    async def send_renewal(
+        self, within: float, expires_in: float, background: bool = False, superseded: Callable[[], bool] | None = None
+    ) -> Reply:
+        """Renews the grant or claims the offer, leaving time to try other members if one is frozen.
+
+        Stalls of this process extend `within`, up to `expires_in`.
+        """
+        timeout, now = min(within, self.transport.timeout), time.monotonic()
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
-        call.renewal, call.background, call.not_after = True, background, time.monotonic() + within
+        call.renewal, call.background, call.superseded = True, background, superseded
+        call.not_after, call.expires = now + within, now + expires_in
         reply = await self.transport.send(call, timeout)
         if reply.code == "LEASE_LOST":
             self._end_on_cluster(reply)
@@ -140,23 +156,39 @@ class Grant:
             await self.renew(background=True)  # It fails, with the reason.
 
     async def renew(self, timeout: float = math.inf, background: bool = False) -> None:
+        """In the background, not even a stall extends the timeout, which is the limit of `renew_for`."""
         left = self.check()
+        within, backup = min(timeout, left), Backup()
         try:
-            reply = await self.send_renewal(min(timeout, left), background)
-        except LeaseholdError as error:
-            self.renewal_error = error
-            self.check()
-            raise
-        self.check()  # A reply that comes after the local expiry does not revive the lease.
-        self.extend(reply)
+            if not background and (loop := self.transport.runtime.loop()):
+                self.loop = loop
+                self.watch.add_backup(backup)
+            reply = await self.send_renewal(within, within if background else left, background, backup.has_renewed)
+        except (LeaseholdError, SupersededError) as error:
+            if isinstance(error, LeaseholdError) and not backup.has_renewed():
+                self.renewal_error = error
+                self.failed_renewals.add(error)
+                self.check()
+                raise
+        else:
+            self.check()  # A reply that comes after the local expiry does not revive the lease.
+            self.extend(reply)
+        finally:
+            self.watch.remove_backup(backup)
         self.check()
 
-    async def ensure(self, duration: Duration) -> None:
+    def _early_renewal_is_due(self, left: float) -> bool:
+        return left < self.ttl / 2 and time.monotonic() >= self._early_renewal_at
+
+    async def ensure(self, duration: Duration, yields: bool = False) -> None:
+        """With `yields`, other tasks run even if no renewal is due. They may have leases of their own to renew."""
         longest = validity_ms(round(self.ttl * 1000), DRIFT_MIN) / 1000
         seconds = check_seconds(duration, "the argument of ensure()", 0, longest)
+        if yields and (left := self.check()) >= seconds and not self._early_renewal_is_due(left):
+            await asyncio.sleep(0)
         with lock():
             left = self.check()
-            early = seconds < left < self.ttl / 2 and time.monotonic() >= self._early_renewal_at
+            early = seconds < left and self._early_renewal_is_due(left)
             if early:
                 self._early_renewal_at = math.inf  # Other threads and tasks need not renew too.
         if early:
@@ -174,7 +206,9 @@ class Grant:
                 return
             await self.renew()
         if (left := self.check()) < seconds:
-            raise InvalidArgumentError(f"ensure({seconds:g}): renewals leave only {left:.3f} s; use a longer ttl")
+            raise InvalidArgumentError(
+                f"cannot ensure {seconds:g} s: renewals leave only {left:.3f} s; use a longer ttl"
+            )
 
     async def release(self, timeout: float = math.inf) -> bool:
         with lock():
@@ -208,7 +242,7 @@ class Grant:
         except LeaseholdError as failure:
             log.warning("could not release %s, which may stay held until it expires: %s", self.name, failure)
         except asyncio.CancelledError:
-            self._finished = True  # The release continues in a task of its own.
+            self._finished = True  # The release is done, or continues in a task of its own.
             raise
         self._finished = True
         if report_loss and (not self._kept or self._pid != os.getpid()):
@@ -303,15 +337,17 @@ async def _acquire_once(
     if reply.status == 202 or not grant.extend(reply):
         within = reply.body["claimWithinMs"] / 1000 if reply.status == 202 else grant.ttl
         try:
-            grant.extend(await grant.send_renewal(within))
+            grant.extend(await grant.send_renewal(within, max(within, grant.ttl)))
         except LeaseLostError:
             call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
             raise
+    transport.check_open()  # Work must not begin under a lease that cannot be renewed.
     grant.check()
     return grant
 
 
-async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable[[Grant], Awaitable[Decision]]) -> None:
+async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable[[Grant], Round]) -> None:
+    """`work` is called once for each grant, so that all of its rounds get the same lease object."""
     ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
     needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
     try:
@@ -325,7 +361,9 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
                     log.warning("campaigning for %s: %s", acquisition.request.name, error)
             else:
                 grant.watch.start_work(Work())
-                stopped = await _work_while_leader(grant, needed, acquisition.renew_for, work)
+                term = grant.term = Term(grant)
+                rounds = functools.partial(_work_while_leader, grant, term, needed, acquisition.renew_for, work(grant))
+                stopped = await term.run(rounds)
                 await grant.finish(report_loss=stopped)
                 if stopped:
                     return
@@ -335,21 +373,24 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
         raise
 
 
-async def _work_while_leader(
-    grant: Grant, needed: float, renew_for: float | None, work: Callable[[Grant], Awaitable[Decision]]
-) -> bool:
+async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for: float | None, work: Round) -> bool:
     """Returns True if the work stopped, and False if the lease was lost or could not be renewed."""
     while True:
         try:
+            term.begin_round()
             await grant.ensure(needed)
-            grant.watch.start_work(this_round := Work(renew_for))
-            try:
-                decision = await work(grant)
-            finally:
-                grant.watch.end_work(this_round)
+            grant.transport.check_open()
+            if renew_for is None:
+                decision = await work()
+            else:
+                grant.watch.start_work(this_round := Work(renew_for))
+                try:
+                    decision = await work()
+                finally:
+                    grant.watch.end_work(this_round)
         except LeaseholdError as error:
             lost = isinstance(error, LeaseLostError) and error.token == grant.token and error.reason != "forked"
-            if not lost and not (error is grant.renewal_error and error.retryable):
+            if not lost and not (error in grant.failed_renewals and error.retryable):
                 raise
             log.warning("leading %s: %s", grant.name, error)
             return False
@@ -377,10 +418,14 @@ async def _wait_lost(grant: Grant, timeout: Duration | None) -> LeaseLostError |
     return signals[0] if signals else None
 
 
-def _on_lost(grant: Grant, callback: LossCallback, start: Callable[[Callable[[], object]], None]) -> Callable[[], None]:
-    """`start` runs a function elsewhere, so that the callback can hold up no renewal."""
+def _on_lost(
+    grant: Grant, callback: LossCallback, start: Start, loop: asyncio.AbstractEventLoop | None = None
+) -> Callable[[], None]:
     if not callable(callback) or inspect.iscoroutinefunction(callback):
         raise InvalidArgumentError("on_lost() needs a plain function; in a coroutine, await wait_lost() instead")
+    term = grant.term or (current_term.get() if loop else None)
+    if term is not None and term.open and loop is (term.task and term.task.get_loop()):
+        return term.on_lost(grant, callback, start)
     context = contextvars.copy_context()
 
     def notify(signal: LeaseLostError) -> None:
@@ -503,8 +548,8 @@ class AsyncLease(_LeaseBase):
     """`Lease` for asyncio."""
 
     async def ensure(self, seconds: Duration = 0.0) -> None:
-        """See `Lease.ensure`."""
-        await self._grant.ensure(seconds)
+        """See `Lease.ensure`. It always lets other tasks run."""
+        await self._grant.ensure(seconds, yields=True)
 
     async def renew(self) -> None:
         """See `Lease.renew`."""
@@ -520,7 +565,8 @@ class AsyncLease(_LeaseBase):
 
     def on_lost(self, callback: LossCallback) -> Callable[[], None]:
         """See `Lease.on_lost`. The callback runs on the current event loop."""
-        return _on_lost(self._grant, callback, functools.partial(call_on_loop, asyncio.get_running_loop()))
+        loop = asyncio.get_running_loop()
+        return _on_lost(self._grant, callback, functools.partial(call_on_loop, loop), loop)
 
     async def __aenter__(self) -> AsyncLease:
         self._grant.watch.start_work(Work())

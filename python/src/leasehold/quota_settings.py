@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any, Literal, TypedDict, get_args
 
-from ._config import path_of
+from ._config import log, path_of
 from ._takes import Key, check_key
 from ._transport import Call, Transport
 from .errors import InvalidArgumentError, LeaseholdError
@@ -131,6 +131,10 @@ def parse_rate(text: str) -> dict[str, int]:
         parts = _TIME_PART.findall(time)
         if "".join(map("".join, parts)) == time and (len(parts) == 1 or parts[-1][1]):
             per_ms = sum(math.ceil(Fraction(number) * _UNIT_MS[unit]) for number, unit in parts)
+            if not parts[-1][1]:
+                rate = f"{match[1]}/{match[2]}"
+                advice = f"add a unit, such as {rate}s"
+                log.warning('the rate "%s" has no unit of time, so it is read as %sms; %s', text, rate, advice)
             return {"tokens": int(match[1]), "perMs": per_ms, "burst": int(match[3] or match[1])}
     raise InvalidArgumentError(
         f'a rate must be TOKENS/TIME or TOKENS/TIME:BURST, such as "60/m" or "1000/12h:50"; got {text!r:.80}. '
