@@ -66,14 +66,14 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['server/machine', 'server/replica', 'server/ports'],
     ['node:crypto', 'node:http', 'node:https', 'jose', 'lru-cache'],
   ),
-  'server/session': policy(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
+  'server/session': policy(['server/intake', 'server/ports'], ['server/publish', 'server/quota', 'server/replica']),
   'server/services': policy(
     ['server/session', 'server/intake', 'server/publish', 'server/quota'],
     ['server/replica', 'server/ports'],
   ),
   'server/http': policy(
-    ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast'],
-    ['server/ports', 'server/tls', 'node:*', 'ws'],
+    ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast', 'server/ports'],
+    ['server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
   // Shares the middleware's key functions, so that both charge the same buckets.
