@@ -8,6 +8,7 @@ import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
 import { type Client, createClient } from '../client.js'
 import { systemEnvironment } from '../core/environment.js'
 import type { ClientOptions } from '../types.js'
+import { FakeTimerDriver } from './fake-timers.js'
 import { type MachineOptions, TestMachine } from './machine.js'
 import { type FaultInjection, MEMBER_ID, TestMember } from './member.js'
 import { type NetworkOptions, TestNetwork } from './network.js'
@@ -25,6 +26,17 @@ export interface TestClusterOptions extends NetworkOptions {
   readonly member?: MachineOptions | undefined
   /** Faults to inject into the member. */
   readonly tampering?: FaultInjection | undefined
+  /**
+   * Called as simulated time passes, at least every 10 ms, so that your own fake timers keep pace. It must be
+   * synchronous. Close the cluster before you restore the real timers.
+   *
+   * @example
+   * ```ts
+   * jest.useFakeTimers()
+   * const cluster = await createTestCluster({ advanceTimers: jest.advanceTimersByTime })
+   * ```
+   */
+  readonly advanceTimers?: ((ms: number) => void) | undefined
 }
 
 /** Options of {@link TestCluster.client}. */
@@ -51,6 +63,7 @@ export class TestCluster implements AsyncDisposable {
   readonly #clients: Client[] = []
   #member: TestMember | null = null
   #failure: Error | null = null
+  #fakeTimers: FakeTimerDriver | null = null
 
   private constructor(options: TestClusterOptions) {
     this.network = new TestNetwork(this.time, options)
@@ -61,12 +74,16 @@ export class TestCluster implements AsyncDisposable {
 
   /** Same as {@link createTestCluster}. */
   static async create(options: TestClusterOptions): Promise<TestCluster> {
+    const { advanceTimers } = options
+    if (advanceTimers !== undefined && typeof advanceTimers !== 'function')
+      throw new TypeError(`advanceTimers must be a function such as advanceTimersByTime, not ${String(advanceTimers)}`)
     const cluster = new TestCluster(options)
     const voters = [peerIdOf(MEMBER_ID, DIRECTORY_ID)]
     const configuration = { voters, outgoing: [], learners: [], addresses: { [voters[0]!]: 'member.test:7421' } }
     const identity = { clusterId: 'c0ffee', memberId: MEMBER_ID, directoryId: DIRECTORY_ID }
     await bootstrapDirectory(cluster.disk, identity, bootstrapEntry(configuration))
     await cluster.start()
+    if (advanceTimers !== undefined) cluster.#fakeTimers = new FakeTimerDriver(cluster.time, advanceTimers)
     return cluster
   }
 
@@ -102,6 +119,7 @@ export class TestCluster implements AsyncDisposable {
    */
   async advance(ms: number): Promise<void> {
     await this.time.advance(ms)
+    if (this.#fakeTimers !== null) await this.#fakeTimers.settle()
     this.#throwIfFailed()
   }
 
@@ -112,6 +130,7 @@ export class TestCluster implements AsyncDisposable {
    */
   async until<T>(promise: Promise<T>, limitMs: number = UNTIL_MS): Promise<T> {
     const value = await this.time.until(promise, limitMs)
+    if (this.#fakeTimers !== null) await this.#fakeTimers.settle()
     this.#throwIfFailed()
     return value
   }
@@ -154,6 +173,8 @@ export class TestCluster implements AsyncDisposable {
   async close(): Promise<void> {
     this.network.heal()
     for (const client of this.#clients.splice(0)) await this.time.until(client.close())
+    this.#fakeTimers?.stop()
+    this.#fakeTimers = null
     const member = this.#member
     this.#member = null
     if (member !== null) await this.time.until(member.close())

@@ -1,5 +1,6 @@
 /** Simulated time and its task scheduler. */
 
+import { scheduler } from 'node:timers/promises'
 import { NO_CONTEXT } from '../util/context.js'
 
 interface Task {
@@ -10,6 +11,12 @@ interface Task {
 }
 
 const SETTLE_MAX = 100_000
+
+/**
+ * Resolves in the next event-loop iteration, in order with calls of the real `setImmediate`. Fake timers replace that
+ * function, globally and in `node:timers`, possibly before this module is loaded. They leave `scheduler.yield` alone.
+ */
+const nextIteration = (): Promise<void> => scheduler.yield()
 
 /**
  * Simulated time, shared by all machines of a test. Immediate tasks run by themselves. Timers run only during
@@ -47,7 +54,7 @@ export class TestTime {
   /** Runs `task` on the next event-loop iteration, without any need to advance simulated time. */
   soon(task: () => void): void {
     this.#soonCount++
-    setImmediate(() => {
+    void nextIteration().then(() => {
       this.#soonCount--
       task()
     })
@@ -97,7 +104,7 @@ export class TestTime {
     for (let iterations = 0; iterations === 0 || this.#soonCount > 0; iterations++) {
       if (iterations === SETTLE_MAX)
         throw new Error(`tasks are still pending after ${SETTLE_MAX} event-loop iterations`)
-      await new Promise<void>((resolve) => setImmediate(resolve))
+      await nextIteration()
     }
   }
 

@@ -128,7 +128,13 @@ const sql: Unset<Fence.SqlFenceOptions> = { dialect: _, tokenColumn: _, removedC
 const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
 const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }
 const faults: Unset<Testing.FaultInjection> = { log: _, replica: _ }
-const clusterOptions: Unset<Testing.TestClusterOptions> = { ...network, seed: _, member: _, tampering: _ }
+const clusterOptions: Unset<Testing.TestClusterOptions> = {
+  ...network,
+  seed: _,
+  member: _,
+  tampering: _,
+  advanceTimers: _,
+}
 const testClient: Unset<Testing.TestClientOptions> = { ...clientOptions, machine: _ }
 
 /** Uses every option type once, with its options passed through `o`. Returns what can be observed. */

@@ -1,7 +1,8 @@
-/** Tests the packages in user setups: each supported Node version, jest, esbuild, and each TypeScript module mode. */
+/** Tests the packages in user setups: each supported Node version, test frameworks, esbuild, and each module mode. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { containing } from '#tap'
+import { fakeTimerSetups, PASSED } from './fake-timer-setups.js'
 import { assertInstallWorks, compiledRepository, emptyFolder, pack, run, serve, type Tools, tools } from './fixture.js'
 
 const source = await compiledRepository()
@@ -21,6 +22,8 @@ const nodes = new Map<string, Tools>()
 // The oldest version that works, the oldest supported one (which cannot require ES modules), and newer ones.
 for (const version of ['20.15.1', '22.0.0', '24.24.0', '26.15.1']) nodes.set(version, await tools(`node@${version}`))
 const jest = await tools('jest@30.5.2')
+const vitest = await tools('vitest@4.1.12')
+const sinon = await tools('@sinonjs/fake-timers@15.5.0')
 const esbuild = await tools('esbuild@0.28.2')
 const typescript = await tools('typescript@5.9.3')
 // The first version that supports `using`.
@@ -61,6 +64,16 @@ t.test('jest runs tests that use the in-memory cluster', { skip: jest.why ?? fal
   })
   t.match(await run(folder, jest.bin('jest'), '--json'), /"numPassedTests":1/)
 })
+
+const fakeTimers = join(sinon.folder, 'node_modules', '@sinonjs', 'fake-timers')
+for (const { title, runner, flags = [], args, files } of fakeTimerSetups(fakeTimers)) {
+  const framework = { jest, vitest, node: sinon }[runner]
+  t.test(`the in-memory cluster works with fake timers: ${title}`, { skip: framework.why ?? false }, async (t) => {
+    const folder = await project({ 'package.json': '{}', ...files })
+    const script = runner === 'node' ? [] : [framework.bin(runner)]
+    t.match(await run(folder, process.execPath, ...flags, ...script, ...args), PASSED[runner])
+  })
+}
 
 t.test('esbuild bundles a program into one ES module', { skip: esbuild.why ?? false }, async (t) => {
   const folder = await project({

@@ -10,12 +10,14 @@ import { oldVersionRule } from './old-versions.js'
 import { dependencyRule, findMismatchedDependencies, findUndeclaredImports } from './packages.js'
 import { findBrokenReferences, findModuleTableErrors, findUnpackagedLinks } from './pages.js'
 import type { LintRule } from './rule.js'
+import { timerRule } from './timers.js'
 import { readTree } from './tree.js'
 
 const tree = readTree()
 const rules: LintRule[] = [
   importRule,
   layerRule,
+  timerRule,
   headerRule,
   leftoverRule,
   localPathRule,
