@@ -2,20 +2,19 @@
 
 import { checkName, checkToken } from '@leasehold/protocol/core'
 import { assemble, type Core, prepare } from './core/assemble.js'
+import { closeCore } from './core/close.js'
 import { type Environment, systemEnvironment } from './core/environment.js'
-import { abortedError, checked, LeaseHeldError } from './errors.js'
+import { abortedError, checked, closedError, LeaseHeldError } from './errors.js'
 import { acquire, acquireOnce, checkAcquire, splitOptions } from './lease/acquire.js'
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
 import { DISPOSE_MS, Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
-import { releaseGrant } from './lease/release.js'
 import { claim } from './lease/renewals.js'
-import { checkWork, runWork, type WorkOptions } from './lease/with-lease.js'
+import { afterDrains, checkWork, runWork, type WorkOptions } from './lease/with-lease.js'
 import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
-import { Timeout } from './time/timer-wheel.js'
 import type {
   AcquireOptions,
   ClientOptions,
@@ -28,11 +27,6 @@ import { checkOptionNames, type KnownOptions } from './util/unknown-options.js'
 
 const CLOSE_OPTIONS: KnownOptions<CloseOptions> = { release: true }
 
-/** The longest that close() waits for the cluster. */
-const CLOSE_MS = 1_000
-/** The longest that close() waits if it releases leases. Includes the wait for work under them to stop. */
-const CLOSE_RELEASE_MS = 2_000
-
 /**
  * A client that only holds leases. Create one with {@link createLeaseClient}. See {@link LeaseholdError} for the errors
  * that any of its requests can throw.
@@ -41,6 +35,8 @@ export class LeaseClient implements AsyncDisposable {
   readonly #core: Core
   readonly #closeFeatures: () => Promise<unknown>
   #closed: Promise<void> | null = null
+  /** The `release` option of the first `close()`. */
+  #releases = false
 
   /**
    * Internal. Use {@link createLeaseClient}. `closeFeatures` closes a subclass's parts before the connection closes.
@@ -171,13 +167,20 @@ export class LeaseClient implements AsyncDisposable {
     options: WorkOptions,
     work: LeaseWork<T, Held>,
   ): Promise<T> {
+    const core = this.#core
+    const grants = leases.map(Lease.grantOf)
+    // The client was closed just after the grant, and has already released it.
+    if (grants.some(({ releasedByClose }) => releasedByClose)) throw closedError('yes')
+    const renewUntilMs = core.clocks.monotonicMs() + (options.renewForMs ?? 0)
+    const thenFree = (free: () => Promise<void>): Promise<void> =>
+      afterDrains(core, grants, renewUntilMs - core.clocks.monotonicMs(), free)
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
-    const running = runWork(this.#core, leases.map(Lease.grantOf), options, (signal) => work(held, signal))
+    const running = runWork(core, grants, { ...options, interruptible: true }, (signal) => work(held, signal))
     const result = await running.catch(async (error: unknown) => {
-      await held[Symbol.asyncDispose]()
+      await thenFree(() => held[Symbol.asyncDispose]())
       throw error
     })
-    await held.finish({ timeout: DISPOSE_MS })
+    await thenFree(() => held.finish({ timeout: DISPOSE_MS }))
     return result
   }
 
@@ -233,11 +236,12 @@ export class LeaseClient implements AsyncDisposable {
   }
 
   /**
-   * Fails pending calls with `CLOSED`, cancels queued acquires, and disconnects. Waits at most 1 s. Safe to call twice.
+   * Fails pending calls with `CLOSED`, cancels queued acquires, and disconnects. Waits at most 1 s. A second call
+   * joins the first, and its options are ignored.
    *
    * By default it does not release leases, because they may still be in use: they expire. With `release: true`, every
    * lease ends locally at once, and is released as soon as the work under it has stopped. That waits at most 2 s. A
-   * lease whose work has not stopped by then is left to expire.
+   * lease whose work has not stopped by then is left to expire. Work that awaits this call counts as stopped.
    *
    * @example
    * ```ts
@@ -246,47 +250,20 @@ export class LeaseClient implements AsyncDisposable {
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
-    this.#closed ??= this.#close(options.release ?? false)
-    return this.#closed
+    const { activeWork } = this.#core
+    if (this.#closed === null) {
+      // Closing aborts signals, whose listeners may call this again.
+      let adopt = (_: Promise<void>): void => {}
+      this.#closed = new Promise((resolve) => (adopt = resolve))
+      this.#releases = options.release ?? false
+      adopt(closeCore(this.#core, this.#releases, this.#closeFeatures))
+    }
+    return activeWork.waitFor(this.#closed, () => (this.#releases ? activeWork.drainingTokens() : []))
   }
 
   /** Closes the client without releasing its leases. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
-  }
-
-  async #close(release: boolean): Promise<void> {
-    const { activeWork, calls, closing, grants, connections, streams, wheel } = this.#core
-    closing.abort()
-    const held = release ? grants.held() : []
-    for (const grant of held) {
-      grants.markReleased(grant)
-      activeWork.whenIdle(grant.info.token, () => {
-        releaseGrant(this.#core, grant, { timeoutMs: CLOSE_RELEASE_MS }).catch(() => {})
-      })
-    }
-    // One timeout covers all steps.
-    const timeout = new Timeout(() => {})
-    const expired = new Promise<void>((resolve) => {
-      timeout.due = () => resolve()
-    })
-    wheel.start(timeout, held.length > 0 ? CLOSE_RELEASE_MS : CLOSE_MS)
-    await this.#closeFeatures()
-    calls.close(false)
-    if ((connections.open || held.length > 0) && calls.size + activeWork.awaited > 0) {
-      const idle = new Promise<void>((resolve) => {
-        calls.onIdle = () => {
-          if (activeWork.awaited === 0) resolve()
-        }
-      })
-      calls.setWaiter(timeout, true)
-      await Promise.race([idle, expired])
-      calls.setWaiter(timeout, false)
-    }
-    calls.close(true)
-    streams?.lost()
-    await Promise.race([connections.close(), expired.then(() => connections.drop())])
-    wheel.clear(timeout)
   }
 }
 

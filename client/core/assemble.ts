@@ -8,6 +8,7 @@ import type { LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { AcquireCancellations } from '../lease/acquire-cancellation.js'
 import { ActiveWork } from '../lease/active-work.js'
+import { EventLoopTurns } from '../lease/event-loop-turns.js'
 import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
 import type { LeadDeps } from '../lease/lead.js'
@@ -161,7 +162,8 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     streams,
     keepStandby: (forMs, stepMs) => connections.keepStandby(forMs, stepMs),
     expiryPoller: new ExpiryPoller(clocks, timeline),
-    activeWork: new ActiveWork(),
+    activeWork: new ActiveWork(clocks),
+    turns: new EventLoopTurns(clocks, grants),
     closing: new AbortController(),
     warnedOptions: new Set(),
     warn,

@@ -1,35 +1,143 @@
 /**
- * Counts running work per fencing token. `close({ release: true })` waits for it before it releases a lease, because
- * the next holder would otherwise overlap with that work.
+ * The work that is running under each fencing token, and the drains that wait for it. `handover()` and
+ * `close({ release: true })` each drain a lease before they free it, so that the next holder does not overlap with its work.
+ *
+ * Invariant: a drain ends in the same synchronous step as the last task that it waits for. No task can start between the
+ * two, and drains of one lease end in the order in which they began.
  */
+
+import type { Clocks } from '../time/clocks.js'
+import { findCallers } from './callers.js'
+
+/** How often a caller checks whether the work that it waits for is in turn waiting for that caller. */
+const DEADLOCK_CHECK_MS = 100
+const NO_TASKS: ReadonlySet<Task> = new Set()
+
+/** One piece of running work. */
+export interface Task {
+  /** The function that calls and awaits the work, by which `findCallers` recognizes it. Null for `hold()`. */
+  readonly frame: (() => unknown) | null
+  /** Aborts the work's signal. Only for `withLease()` and `lead()`, whose work may run until then. */
+  readonly interrupt: ((reason: Error) => void) | null
+}
+
+export interface DrainOptions {
+  /** The reason with which to interrupt tasks, once only those that can be interrupted are left. */
+  readonly interruption?: () => Error
+  /** Called once, with the tasks that the drain was still waiting for. */
+  readonly onEnd: (running: readonly Task[]) => void
+}
+
+interface Drain extends DrainOptions {
+  /** The tasks that it still waits for. */
+  readonly tasks: Set<Task>
+  /** How many of them cannot be interrupted. */
+  uninterruptible: number
+  readonly waiters: (() => void)[]
+}
+
 export class ActiveWork {
-  readonly #counts = new Map<number, number>()
-  readonly #onIdle = new Map<number, () => void>()
+  readonly #clocks: Clocks
+  readonly #tasks = new Map<number, Set<Task>>()
+  /** Never has an empty set. */
+  readonly #drains = new Map<number, Set<Drain>>()
 
-  /** The number of leases with a pending `whenIdle` callback. */
-  get awaited(): number {
-    return this.#onIdle.size
+  constructor(clocks: Clocks) {
+    this.#clocks = clocks
   }
 
-  enter(token: number): void {
-    this.#counts.set(token, (this.#counts.get(token) ?? 0) + 1)
+  /** The caller must have checked that the lease is not draining. */
+  enter(token: number, task: Task): void {
+    this.#tasks.set(token, (this.#tasks.get(token) ?? new Set<Task>()).add(task))
   }
 
-  leave(token: number): void {
-    const others = (this.#counts.get(token) ?? 1) - 1
-    if (others > 0) {
-      this.#counts.set(token, others)
-      return
+  /** Safe to call twice. */
+  leave(token: number, task: Task): void {
+    const tasks = this.#tasks.get(token)
+    if (tasks?.delete(task) && tasks.size === 0) this.#tasks.delete(token)
+    if (this.#drains.has(token)) this.advance(token, [task])
+  }
+
+  tasksOf(token: number): ReadonlySet<Task> {
+    return this.#tasks.get(token) ?? NO_TASKS
+  }
+
+  isDraining(token: number): boolean {
+    return this.#drains.has(token)
+  }
+
+  drainingTokens(): number[] {
+    return [...this.#drains.keys()]
+  }
+
+  /** Adds a drain, which does nothing until `advance` is called. Returns a function that ends it early. */
+  drain(token: number, options: DrainOptions): () => void {
+    const tasks = new Set(this.tasksOf(token))
+    const uninterruptible = [...tasks].filter(({ interrupt }) => interrupt === null).length
+    const drain: Drain = { ...options, tasks, uninterruptible, waiters: [] }
+    this.#drains.set(token, (this.#drains.get(token) ?? new Set<Drain>()).add(drain))
+    return () => this.#end(token, drain)
+  }
+
+  /** Makes the lease's drains stop waiting for these tasks, and ends those that have none left. */
+  advance(token: number, done: readonly Task[] = []): void {
+    const drains = [...(this.#drains.get(token) ?? [])]
+    for (const drain of drains) {
+      for (const task of done) if (drain.tasks.delete(task) && task.interrupt === null) drain.uninterruptible--
     }
-    this.#counts.delete(token)
-    const onIdle = this.#onIdle.get(token)
-    this.#onIdle.delete(token)
-    onIdle?.()
+    for (const drain of drains) {
+      if (drain.tasks.size === 0) this.#end(token, drain)
+      else if (drain.uninterruptible === 0 && drain.interruption !== undefined)
+        for (const task of [...drain.tasks]) task.interrupt!(drain.interruption())
+    }
   }
 
-  /** Calls `callback` once no work is running under this lease, immediately if there is none. */
-  whenIdle(token: number, callback: () => void): void {
-    if (this.#counts.has(token)) this.#onIdle.set(token, callback)
-    else callback()
+  /** Ends every drain, whatever is still running. */
+  abandon(): void {
+    for (const [token, drains] of [...this.#drains]) for (const drain of [...drains]) this.#end(token, drain)
+  }
+
+  /** Resolves when the oldest drain of a lease that is draining has ended. */
+  drainEnded(token: number): Promise<void> {
+    const [oldest] = this.#drains.get(token)!
+    return new Promise((resolve) => oldest!.waiters.push(resolve))
+  }
+
+  /**
+   * Settles like `result`, which depends on the drains of `tokens`. Work that awaits the returned promise would deadlock
+   * with them, so they stop waiting for it.
+   */
+  async waitFor<T>(result: Promise<T>, tokens: () => readonly number[]): Promise<T> {
+    let settled = false
+    let wake = (): void => {}
+    const onSettled = (): void => {
+      settled = true
+      wake()
+    }
+    result.then(onSettled, onSettled)
+    const draining = (): number[] => tokens().filter((token) => this.isDraining(token))
+    for (let checks = 0; !settled && draining().length > 0; checks++) {
+      await new Promise<void>((resolve) => {
+        const timer = checks === 0 ? null : this.#clocks.after(DEADLOCK_CHECK_MS, resolve)
+        if (timer === null) this.#clocks.soon(resolve)
+        wake = () => {
+          timer?.cancel()
+          resolve()
+        }
+      })
+      const waiting = findCallers(draining().flatMap((token) => [...this.tasksOf(token)])).callers
+      if (waiting.length > 0) for (const token of draining()) this.advance(token, waiting)
+    }
+    return result
+  }
+
+  #end(token: number, drain: Drain): void {
+    const drains = this.#drains.get(token)
+    if (!drains?.delete(drain)) return
+    if (drains.size === 0) this.#drains.delete(token)
+    const running = [...drain.tasks]
+    drain.tasks.clear()
+    drain.onEnd(running)
+    for (const waiter of drain.waiters) waiter()
   }
 }

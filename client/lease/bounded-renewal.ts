@@ -125,6 +125,10 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
     if (this.bucket >= 0) this.due()
   }
 
+  leftMs(): number {
+    return this.#deps.timeline.leftMs(this.#from, this.#forMs)
+  }
+
   explain(reason: LossReason): string | null {
     if (reason !== 'expired' && reason !== 'unreachable') return null
     if (this.#deps.closing.signal.aborted) return 'The client was closed, which stops renewals'

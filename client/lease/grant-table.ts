@@ -8,9 +8,16 @@ import type { Grant } from './grant.js'
 
 const SWEEP_MIN = 1_024
 
+/** A transfer adds a grant if it fails, and a worker's join if it succeeds. */
+type GrantRequest = 'transfer' | 'join'
+
 export class GrantTable {
   readonly #byToken = new Map<number, Grant>()
   #sweepAt = SWEEP_MIN
+  /** Requests in flight that may add a grant, and that cannot be canceled. Their promises never reject. */
+  readonly #requests = new Map<Promise<void>, GrantRequest>()
+  /** Called after a grant is added. */
+  onAdded: ((grant: Grant) => void) | null = null
 
   add(grant: Grant): void {
     if (this.#byToken.size >= this.#sweepAt) {
@@ -19,6 +26,28 @@ export class GrantTable {
       this.#sweepAt = Math.max(SWEEP_MIN, 2 * this.#byToken.size)
     }
     this.#byToken.set(grant.info.token, grant)
+    this.onAdded?.(grant)
+  }
+
+  get(token: number): Grant | undefined {
+    return this.#byToken.get(token)
+  }
+
+  /** Records a request until it settles, so that `close()` can wait for it. The result never rejects. */
+  track(kind: GrantRequest, request: Promise<unknown>): Promise<void> {
+    const forget = (): void => void this.#requests.delete(settled)
+    const settled: Promise<void> = request.then(forget, forget)
+    this.#requests.set(settled, kind)
+    return settled
+  }
+
+  requests(kinds: readonly GrantRequest[]): Promise<void>[] {
+    return [...this.#requests].flatMap(([settled, kind]) => (kinds.includes(kind) ? [settled] : []))
+  }
+
+  /** The grants with a renewal in flight. */
+  renewing(): Grant[] {
+    return [...this.#byToken.values()].filter(({ renewal }) => renewal !== null)
   }
 
   remove(grant: Grant): void {

@@ -3,7 +3,7 @@
  * sends nothing. Invariant: an ended grant never becomes valid again, whatever reply arrives late.
  */
 
-import type { Granted, LossReason } from '@leasehold/protocol/core'
+import type { Granted, LossReason, WorkerExit } from '@leasehold/protocol/core'
 import { type LeaseholdError, LeaseLostError, lossMessage } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
@@ -39,6 +39,8 @@ export interface PendingRenewal {
 
 /** Renews a grant on a timer. */
 export interface Renewer {
+  /** How much longer it may renew. */
+  leftMs(): number
   /** Why it could not prevent this end, as a sentence for a message, or null if renewals have nothing to do with it. */
   explain(reason: LossReason): string | null
 }
@@ -46,6 +48,14 @@ export interface Renewer {
 /** A release, in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
 export interface PendingRelease {
   wait(options: RequestOptions): Promise<LossReason | null>
+}
+
+/** The requests with which the holder has tried to end a grant. */
+interface Ending {
+  /** Resolves when the latest transfer has ended in any way. */
+  transfer: Promise<void> | null
+  /** A release has begun. */
+  released: boolean
 }
 
 export interface GrantInfo {
@@ -57,7 +67,12 @@ export interface GrantInfo {
   /** Set by the first reply, unless the grant is exclusive. */
   readonly shared?: { readonly slot: number; readonly slots: number }
   /** Set for the grant of a pool worker. `name` is then only used in messages. */
-  readonly worker?: { readonly pool: string; readonly id: string }
+  readonly worker?: {
+    readonly pool: string
+    readonly id: string
+    /** How it leaves if its client is closed. */
+    readonly exit?: WorkerExit
+  }
 }
 
 /** The fields that identify a worker's grant in a request. */
@@ -85,8 +100,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   connection = 0
   /** The cluster has confirmed the end, so there is nothing to release. */
   endedOnCluster = false
-  /** The renewal in flight. */
-  renewal: PendingRenewal | null = null
+  #renewal: PendingRenewal | null = null
+  /** Called once, when the renewal in flight ends in any way. */
+  onRenewalEnded: (() => void) | null = null
+  /** Shared with its clones, because a request by any of them ends all. */
+  ending: Ending = { transfer: null, released: false }
+  /** `close()` has ended it locally, and releases it once its work has stopped. */
+  releasedByClose = false
   /** The release, in flight or complete. */
   release: PendingRelease | null = null
   /** Consecutive failed renewals. */
@@ -106,6 +126,17 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#deps = deps
     this.info = info
     this.#mark = mark
+  }
+
+  /** The renewal in flight. */
+  get renewal(): PendingRenewal | null {
+    return this.#renewal
+  }
+  set renewal(renewal: PendingRenewal | null) {
+    const { onRenewalEnded } = this
+    this.#renewal = renewal
+    this.onRenewalEnded = null
+    onRenewalEnded?.()
   }
 
   /** The validity left by the local clocks, in whole milliseconds. If none is left, ends the grant and returns 0. */
@@ -200,6 +231,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   clone(): Grant {
     const grant = new Grant(this.#deps, this.info, this.#mark)
     grant.#validityMs = this.#validityMs
+    grant.ending = this.ending
     return grant
   }
 

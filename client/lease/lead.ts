@@ -4,18 +4,18 @@
  * work itself, or for `renewFor`. Every failure is reported, and only work that returns 'again' repeats without a delay.
  */
 
-import { type Duration, durationMs } from '@leasehold/protocol/core'
+import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { abortedError, checked, LeaseholdError, LeaseLostError } from '../errors.js'
 import { type SleepDeps, sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { DISPOSE_MS, Lease } from './lease.js'
-import { runWork, type WorkDeps } from './with-lease.js'
+import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
 
 /**
  * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost,
- * `renewFor` has passed, or the signal passed to `lead()` aborts. Long rounds should stop on it.
+ * `renewFor` has passed, a handover waits for the round, or the signal passed to `lead()` aborts. Long rounds should stop on it.
  */
 export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadDecision>
 
@@ -119,8 +119,13 @@ export class LeaderLoop {
       return outcome
     } finally {
       // On 'stop', finish() has already waited for the release.
-      if (outcome?.stop !== true) await lease[Symbol.asyncDispose]()
+      if (outcome?.stop !== true) await this.#afterDrains(lease, () => lease[Symbol.asyncDispose]())
     }
+  }
+
+  /** No round renews the lease while a handover waits for other work, so a timer does. */
+  #afterDrains<T>(lease: Lease, next: () => T | Promise<T>): Promise<T> {
+    return afterDrains(this.#deps, [Lease.grantOf(lease)], LIMITS.handoverDrainMsMax, next)
   }
 
   /** Calls the work until it stops or throws, or the lease is lost. */
@@ -128,20 +133,23 @@ export class LeaderLoop {
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
       throwIfStopped(this.#deps, this.#signal)
+      if (this.#deps.activeWork.isDraining(lease.token)) await this.#afterDrains(lease, () => {})
       try {
         await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
         return recover(error, true)
       }
+      // No round may start once a handover or a shutdown has begun, which may have happened during that wait.
+      if (lease.lost !== null || this.#signal?.aborted || this.#deps.activeWork.isDraining(lease.token)) continue
       let decision: unknown
       try {
-        const options = { signal: this.#signal, renewForMs: this.#renewForMs }
+        const options = { signal: this.#signal, renewForMs: this.#renewForMs, interruptible: true }
         decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#work(lease, signal))
       } catch (error) {
         return this.#workFailed(lease, error)
       }
       this.#failures = 0
-      if (decision === 'stop') return await stepDown(lease)
+      if (decision === 'stop') return await this.#afterDrains(lease, () => stepDown(lease))
       // Yield to the event loop between rounds.
       if (decision === 'again') await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve))
       else await this.#invalidDecision(decision, lease)
@@ -151,13 +159,22 @@ export class LeaderLoop {
   /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */
   #workFailed(lease: Lease, error: unknown): Outcome {
     const interrupted = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
+    const handedOver = error instanceof LeaseholdError && this.#isFromHandover(lease, error)
     if (this.#signal?.aborted) {
-      if (!interrupted && error !== this.#signal.reason) this.#onError(error)
+      if (!interrupted && !handedOver && error !== this.#signal.reason) this.#onError(error)
       throw abortedError(this.#signal, 'no')
     }
+    if (handedOver) return LOST
     if (error instanceof LeaseLostError && error.token === lease.token) return recover(error, true)
     if (interrupted && lease.lost !== null) return recover(lease.lostSignal().reason, true)
     return { stop: false, failed: true, error }
+  }
+
+  /** During a handover, the work's signal aborts, and `run()` and `hold()` throw CLOSED. */
+  #isFromHandover(lease: Lease, error: LeaseholdError): boolean {
+    if (error instanceof LeaseLostError) return error.token === lease.token && wasGivenUp(error)
+    const { lost } = Lease.grantOf(lease)
+    return error.code === 'CLOSED' && (lost === null ? this.#deps.activeWork.isDraining(lease.token) : wasGivenUp(lost))
   }
 
   /** Work that returns no valid decision is called again after a delay, with one warning. */

@@ -81,15 +81,10 @@ export class LeaseGroup implements AsyncDisposable {
   async run<T>(work: (signal: AbortSignal) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
     const renewForMs = parseRun(this.#deps, work, options)
     const grants = this.leases.map(Lease.grantOf)
-    const holds: Disposable[] = []
-    try {
-      for (const lease of this.leases) holds.push(lease.hold())
-      const result = await runWork(this.#deps, grants, { renewForMs }, work)
-      throwIfLost(grants)
-      return result
-    } finally {
-      for (const hold of holds) hold[Symbol.dispose]()
-    }
+    for (const lease of this.leases) Lease.checkOpen(lease)
+    const result = await runWork(this.#deps, grants, { renewForMs }, work)
+    throwIfLost(grants)
+    return result
   }
 
   /**

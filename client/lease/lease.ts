@@ -3,36 +3,28 @@
  * before any request that ends it is sent.
  */
 
-import {
-  checkName,
-  type Duration,
-  durationMs,
-  ERRORS,
-  LEASE_OPS,
-  LIMITS,
-  type LossReason,
-} from '@leasehold/protocol/core'
+import { checkName, type Duration, durationMs, ERRORS, LEASE_OPS, type LossReason } from '@leasehold/protocol/core'
 import { abortedError, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
-import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
 import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
+import type { Task } from './active-work.js'
 import { parseRenewFor } from './bounded-renewal.js'
-import { Drain } from './drain.js'
+import type { EventLoopTurns } from './event-loop-turns.js'
 import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
+import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
 import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
 
-const HANDOVER_OPTIONS: KnownOptions<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
 const DONE: Promise<void> = Promise.resolve()
-const DRAIN_MS = 10_000
 /** `ensure()` gives up if this many renewals still leave less than `min`. */
 const RENEWALS_MAX = 3
 
@@ -44,13 +36,14 @@ export const DISPOSE_MS = 2_000
 
 /**
  * The work of `withLease()`, or with a `LeaseGroup` that of `withLeases()`. `signal` aborts, with the same reason, when
- * a lease ends or the caller's signal aborts. It also aborts when `renewFor` has passed.
+ * a lease ends or the caller's signal aborts. It also aborts when `renewFor` has passed, and for a handover.
  */
 export type LeaseWork<T, Held = Lease> = (lease: Held, signal: AbortSignal) => Promise<T> | T
 
 export interface LeaseDeps extends RpcDeps, ReleaseDeps, WorkDeps {
   readonly grants: GrantTable
   readonly stats: StatsRecorder
+  readonly turns: EventLoopTurns
 }
 
 /** `NO_SUCH_WAITER`: a transfer failed because no acquire is waiting under the recipient's holder name. */
@@ -87,7 +80,6 @@ brandError(NotTransferredError, 'NotTransferredError')
 export class Lease implements AsyncDisposable {
   readonly #deps: LeaseDeps
   readonly #grant: Grant
-  readonly #drain: Drain
   /** The validity right after a renewal, and so the largest possible `min`. */
   readonly #fullMs: number
   /** The holder has released or transferred the lease. */
@@ -95,20 +87,26 @@ export class Lease implements AsyncDisposable {
   /** The grant as it was before a transfer whose outcome is unknown, so that the transfer can be repeated. */
   #beforeTransfer: Grant | null = null
   #handover: Promise<boolean> | null = null
+  /** The validity at which `ensure()` last found the event loop running. It checks once per millisecond. */
+  #checkedAtMs = 0
 
   /** Internal. Use `acquire()`. */
   constructor(deps: LeaseDeps, grant: Grant) {
     this.#deps = deps
     this.#grant = grant
-    this.#drain = new Drain(deps)
     this.#fullMs = validityMs(grant.info.ttlMs, deps.drift)
-    deps.grants.add(grant)
     deps.stats.lease(grant, 'held')
+    deps.grants.add(grant)
   }
 
   /** Internal. */
   static grantOf(lease: Lease): Grant {
     return lease.#grant
+  }
+
+  /** Internal. Throws unless the lease accepts new work. */
+  static checkOpen(lease: Lease): void {
+    lease.#checkOpen()
   }
 
   /** The fields that a fence needs, so that `JSON.stringify(lease)` can be sent to the protected resource. */
@@ -180,7 +178,8 @@ export class Lease implements AsyncDisposable {
    * Resolves once the lease has at least `min` left. Call it before each unit of work.
    *
    * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left. Otherwise
-   * it waits for a renewal.
+   * it waits for a renewal. After synchronous steps it first lets the event loop run, and gives renewals in flight up
+   * to 250 ms to complete.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost.
@@ -196,7 +195,7 @@ export class Lease implements AsyncDisposable {
     if (options?.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
     const minMs = knownDurationMs(min)
     const leftMs = this.#grant.remainingMs()
-    if (leftMs > 0 && minMs >= 0 && leftMs >= minMs) return this.#renewIfLow(leftMs)
+    if (leftMs > 0 && minMs >= 0 && leftMs >= minMs && this.#mayProceed(leftMs)) return DONE
     return this.#ensure(min, options)
   }
 
@@ -239,23 +238,14 @@ export class Lease implements AsyncDisposable {
    * ```
    */
   hold(): Disposable {
-    this.assert()
-    if (this.#drain.closed) throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
-    this.#drain.enter()
-    this.#deps.activeWork.enter(this.token)
-    let held = true
-    return {
-      [Symbol.dispose]: () => {
-        if (!held) return
-        held = false
-        this.#drain.leave()
-        this.#deps.activeWork.leave(this.token)
-      },
-    }
+    this.#checkOpen()
+    const task: Task = { frame: null, interrupt: null }
+    this.#deps.activeWork.enter(this.token, task)
+    return { [Symbol.dispose]: () => this.#deps.activeWork.leave(this.token, task) }
   }
 
   /**
-   * Runs `work` inside {@link Lease.hold}, and passes it a signal that aborts when the lease ends or `renewFor` has
+   * Runs `work` as work in flight, like {@link Lease.hold}, and passes it a signal that aborts when the lease ends or `renewFor` has
    * passed. It does not release the lease. Throws what `hold` or `work` throws.
    *
    * @throws {@link LeaseLostError} `LEASE_LOST` with `renewFor`, if the lease was lost before `work` returned.
@@ -266,18 +256,23 @@ export class Lease implements AsyncDisposable {
    */
   async run<T>(work: (signal: AbortSignal) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
     const renewForMs = parseRun(this.#deps, work, options)
-    const hold = this.hold()
+    this.#checkOpen()
     const grant = this.#grant
-    const unsubscribe = onAbort(grant.lossSignal(), () => warnIfExpired(this.#deps, grant))
-    try {
-      if (renewForMs === null) return await work(this.lostSignal())
+    if (renewForMs !== null) {
       const result = await runWork(this.#deps, [grant], { renewForMs }, work)
       throwIfLost([grant])
       return result
+    }
+    const frame = async (): Promise<T> => await work(this.lostSignal())
+    const task: Task = { frame, interrupt: null }
+    this.#deps.activeWork.enter(this.token, task)
+    const unsubscribe = onAbort(grant.lossSignal(), () => warnIfExpired(this.#deps, grant))
+    try {
+      return await frame()
     } finally {
       grant.remainingMs()
       unsubscribe()
-      hold[Symbol.dispose]()
+      this.#deps.activeWork.leave(this.token, task)
     }
   }
 
@@ -326,33 +321,46 @@ export class Lease implements AsyncDisposable {
     const recipient = checked(() => checkName(to, 'to'))
     const callOptions = this.#parseOptions('transfer', options)
     if (this.#beforeTransfer === null) this.assert()
+    await this.#transfer(recipient, callOptions)
+  }
+
+  #transfer(to: string, options: RequestOptions): Promise<void> {
     const grant = this.#grant
     const kept = this.#beforeTransfer ?? grant.clone()
     this.#beforeTransfer = kept
     this.#givenUp = true
     grant.lose('transferred')
     const { name, token } = this
-    await sendRequest(this.#deps, callOptions, {
+    const request = sendRequest(this.#deps, options, {
       operation: LEASE_OPS.transfer,
-      args: { name, token, to: recipient },
+      args: { name, token, to },
       ok: () => {
         this.#beforeTransfer = null
         grant.endedOnCluster = true
       },
       error: (code, fields) => {
         this.#beforeTransfer = null
-        if (code === ERRORS.NO_SUCH_WAITER.wire)
-          throw new NotTransferredError(outcomeError(code, fields).message, createLease(this.#deps, kept))
+        if (code === ERRORS.NO_SUCH_WAITER.wire) {
+          const lease = createLease(this.#deps, kept)
+          // A release that began during the transfer is about to end the grant.
+          if (grant.ending.released) kept.lose('released')
+          throw new NotTransferredError(outcomeError(code, fields).message, lease)
+        }
         if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true
         throw grantError(name, code, fields)
       },
     })
+    grant.ending.transfer = this.#deps.grants.track('transfer', request)
+    return request
   }
 
   /**
    * Steps down gracefully. Rejects new work (see {@link Lease.run} and {@link Lease.hold}), waits for the work in
    * flight until `drain` has passed or the lease is lost, then releases the lease or transfers it to `to`. A second
    * call during a handover joins the first, and its options are ignored.
+   *
+   * The work of `withLease()`, `withLeases()` or a round of `lead()` is in flight too. Its signal aborts once all other
+   * work has stopped. The handover does not wait for that work if it is the caller, nor for any work that awaits it.
    *
    * @returns True if all work had stopped in time.
    * @throws {@link LeaseholdError} `ABORTED` if `signal` aborts during the wait, in which case the lease is kept and
@@ -362,29 +370,52 @@ export class Lease implements AsyncDisposable {
    * const drained = await lease.handover({ drain: '5s', to: 'billing-green' })
    * ```
    */
-  handover(options: HandoverOptions = {}): Promise<boolean> {
-    if (options.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
-    this.#handover ??= this.#stepDown(options).finally(() => {
-      this.#handover = null
-    })
-    return this.#handover
+  async handover(options: HandoverOptions = {}): Promise<boolean> {
+    if (options.signal?.aborted) throw abortedError(options.signal, 'no')
+    const { activeWork } = this.#deps
+    const joined = this.#handover
+    if (joined !== null) activeWork.advance(this.token, callingWork(this.#deps, this.#grant))
+    const result = joined ?? this.#startHandover(checkHandover(this.#deps, options))
+    return await activeWork.waitFor(result, () => [this.token])
   }
 
-  async #stepDown(options: HandoverOptions): Promise<boolean> {
-    checkOptionNames(this.#deps, 'handover', options, HANDOVER_OPTIONS)
-    const { to, drain = DRAIN_MS, ...others } = options
-    const drainMs = checked(() => durationMs(drain, 'drain'))
-    if (drainMs > LIMITS.handoverDrainMsMax)
-      throw invalidArgument(`drain must be at most ${LIMITS.handoverDrainMsMax} ms`)
-    if (to !== undefined) checked(() => checkName(to, 'to'))
-    const drained = await this.#drain.close(drainMs, [this.#grant.lossSignal(), options.signal])
-    if (options.signal?.aborted) {
-      this.#drain.reopen()
-      throw abortedError(options.signal, 'no')
+  #startHandover(args: HandoverArgs): Promise<boolean> {
+    const { signal } = args.callOptions
+    // After a failed transfer, another object has the grant.
+    const grant = this.#deps.grants.get(this.token) ?? this.#grant
+    const beforeClose = !grant.releasedByClose
+    let startDrain = (): void => {}
+    const forget = (): void => {
+      if (this.#handover === result) this.#handover = null
     }
-    if (to === undefined) await this.release(others)
-    else await this.transfer(to, others)
-    return drained
+    const result = new Promise<boolean>((resolve, reject) => {
+      startDrain = drainForHandover(this.#deps, grant, args, (drained) => {
+        if (signal?.aborted) {
+          forget()
+          reject(abortedError(signal, 'no'))
+        } else
+          this.#stepDown(args, drained, beforeClose)
+            .finally(forget)
+            .then(() => resolve(drained), reject)
+      })
+    })
+    this.#handover = result
+    startDrain()
+    return result
+  }
+
+  /** Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient. */
+  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<void> {
+    const grant = this.#grant
+    if (to === null) {
+      // A release would hide from `finish()` that the lease was lost under running work.
+      const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
+      if (!lostUnderWork) await this.#release(callOptions)
+      return
+    }
+    const stillHeld = beforeClose && grant.releasedByClose && grant.release === null
+    if (this.#beforeTransfer === null && !stillHeld) this.assert()
+    await this.#transfer(to, callOptions)
   }
 
   /** Releases the lease. Waits at most 2 s and never throws. */
@@ -392,21 +423,36 @@ export class Lease implements AsyncDisposable {
     await this.release({ timeout: DISPOSE_MS }).catch(() => {})
   }
 
-  #renewIfLow(leftMs: number): Promise<void> {
+  #checkOpen(): void {
+    this.assert()
+    if (this.#deps.activeWork.isDraining(this.token))
+      throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
+  }
+
+  /** Starts a renewal if one is due. Returns false if the event loop must run first. */
+  #mayProceed(leftMs: number): boolean {
     const grant = this.#grant
     if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
-    return DONE
+    if (leftMs === this.#checkedAtMs) return true
+    if (this.#deps.turns.isBlocked(grant)) return false
+    this.#checkedAtMs = leftMs
+    return true
   }
 
   async #ensure(min: Duration, options: Pick<WaitOptions, 'signal'> | undefined): Promise<void> {
     const minMs = this.#minMs(min)
     const grant = this.#grant
-    for (let renewals = 0; ; renewals++) {
+    for (let renewals = 0, paused = false; ; ) {
       const leftMs = grant.remainingMs()
       if (grant.lost !== null) throw grant.lost
-      if (leftMs >= minMs) return this.#renewIfLow(leftMs)
+      if (leftMs >= minMs) {
+        if (this.#mayProceed(leftMs) || paused) return
+        paused = true
+        await unlessAborted(this.#deps.turns.pause(leftMs - minMs), options?.signal)
+        continue
+      }
       // Replies are too slow for this `min`, or the local clocks are. Continuing would renew forever.
-      if (renewals === RENEWALS_MAX) throw minTooLargeError(minMs, leftMs, this.ttlMs)
+      if (renewals++ === RENEWALS_MAX) throw minTooLargeError(minMs, leftMs, this.ttlMs)
       await this.#renew(leftMs, options?.signal)
     }
   }

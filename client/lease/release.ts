@@ -88,7 +88,10 @@ class ReleaseCall extends Call implements PendingRelease {
   }
 }
 
-/** Starts a release, or joins the existing one. The grant must already have ended locally. */
+/**
+ * Starts a release, or joins the existing one. The grant must already have ended locally. The release follows any
+ * transfer in flight, which it could otherwise overtake.
+ */
 export function releaseGrant(
   deps: ReleaseDeps,
   grant: Grant,
@@ -99,7 +102,11 @@ export function releaseGrant(
     const call = new ReleaseCall(deps, grant, exit)
     grant.release = call
     call.criticality = options.criticality ?? null
-    deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))
+    const submit = (): void =>
+      deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))
+    grant.ending.released = true
+    if (grant.ending.transfer === null) submit()
+    else void grant.ending.transfer.then(submit)
   }
   return grant.release.wait(options)
 }

@@ -3,7 +3,7 @@
 import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
-import type { ActiveWork } from './active-work.js'
+import type { ActiveWork, Task } from './active-work.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
 import type { Grant } from './grant.js'
 
@@ -17,6 +17,8 @@ export interface WorkDeps extends BoundedRenewalDeps {
 export interface WorkOptions {
   readonly signal?: AbortSignal | undefined
   readonly renewForMs: number | null
+  /** A handover aborts the work's signal before it waits for the work. */
+  readonly interruptible?: boolean
 }
 
 /** Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once. */
@@ -28,7 +30,7 @@ export function checkWork(work: unknown, position = 'the third argument after na
 export async function runWork<T>(
   deps: WorkDeps,
   grants: readonly Grant[],
-  { signal: caller, renewForMs }: WorkOptions,
+  { signal: caller, renewForMs, interruptible = false }: WorkOptions,
   work: (signal: AbortSignal) => Promise<T> | T,
 ): Promise<T> {
   const stop = new AbortController()
@@ -40,6 +42,11 @@ export async function runWork<T>(
     losses.add(reason)
     stop.abort(reason)
   }
+  const frame = async (): Promise<T> => await work(stop.signal)
+  const task: Task = {
+    frame,
+    interrupt: interruptible ? (reason) => context.runInAsyncScope(() => lose(reason)) : null,
+  }
   for (const grant of grants) {
     const ended = () => {
       warnIfExpired(deps, grant)
@@ -48,8 +55,7 @@ export async function runWork<T>(
     const lost = grant.lossSignal()
     if (lost.aborted) lose(lost.reason)
     cleanups.push(onAbort(lost, () => context.runInAsyncScope(ended)))
-    deps.activeWork.enter(grant.info.token)
-    cleanups.push(() => deps.activeWork.leave(grant.info.token))
+    deps.activeWork.enter(grant.info.token, task)
     if (renewForMs === null) continue
     const renewal = new BoundedRenewal(deps, grant, renewForMs, lose)
     cleanups.push(() => renewal.stop())
@@ -57,7 +63,7 @@ export async function runWork<T>(
   if (caller?.aborted) stop.abort(caller.reason)
   cleanups.push(onAbort(caller, () => context.runInAsyncScope(() => stop.abort(caller!.reason))))
   try {
-    return await work(stop.signal)
+    return await frame()
   } catch (error) {
     // Node's timers and streams wrap a signal's reason in an AbortError.
     throw error instanceof Error && error.name === 'AbortError' && losses.has(error.cause) ? error.cause : error
@@ -65,7 +71,28 @@ export async function runWork<T>(
     // Work that blocked the event loop ends before the timer of an expiry can fire.
     for (const grant of grants) grant.remainingMs()
     for (const cleanup of cleanups) cleanup()
+    for (const grant of grants) deps.activeWork.leave(grant.info.token, task)
   }
+}
+
+/**
+ * Calls `next` once no handover or `close()` is waiting for work under the grants, at once if none is. Until then it
+ * renews them, for at most `renewForMs`.
+ */
+export async function afterDrains<T>(
+  deps: WorkDeps,
+  grants: readonly Grant[],
+  renewForMs: number,
+  next: () => T | Promise<T>,
+): Promise<T> {
+  const { activeWork } = deps
+  const findDraining = (): Grant | undefined => grants.find(({ info }) => activeWork.isDraining(info.token))
+  let draining = findDraining()
+  if (draining === undefined) return await next()
+  const renewals = renewForMs > 0 ? grants.map((grant) => new BoundedRenewal(deps, grant, renewForMs, () => {})) : []
+  for (; draining !== undefined; draining = findDraining()) await activeWork.drainEnded(draining.info.token)
+  for (const renewal of renewals) renewal.stop()
+  return await next()
 }
 
 /** Throws LeaseLostError if a grant has ended, other than by its holder's own release or transfer. */

@@ -8,6 +8,7 @@ import {
   LIMITS,
   POOL_OPS,
   type PoolSpec,
+  type WorkerExit,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { checked, LeaseholdError } from '../errors.js'
@@ -262,7 +263,8 @@ export class Pool {
    * ```
    */
   async serve(id: string, work: ServeWork, options: ServeOptions = {}): Promise<void> {
-    const join = (joinOptions: JoinOptions) => this.join(id, joinOptions)
+    const join = (joinOptions: JoinOptions, exit: WorkerExit): Promise<PoolWorker> =>
+      joinPool(this.#deps(), this.name, id, joinOptions, this.#joined, exit)
     await new WorkerLoop({ deps: this.#deps, pool: this.name, id, join }, work, options).run()
   }
 

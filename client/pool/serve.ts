@@ -25,7 +25,7 @@ import { currentContext } from '../util/context.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import { runAttempt } from './router.js'
 import type { JoinOptions } from './types.js'
-import { isUnsupported, JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
+import { isUnsupported, JOIN_OPTIONS, PoolWorker, type PoolWorkerDeps } from './worker.js'
 
 /** Members push worker states every second. */
 const GRACE_MS_DEFAULT = 3_000
@@ -49,6 +49,8 @@ export interface ServingWorker {
   readonly token: number
   /** Reports progress during a round that may take longer than a third of the TTL. Never throws. */
   checkIn(): void
+  /** Like `checkIn()`, for use between synchronous steps: it also lets the event loop run. Never rejects. */
+  ensure(): Promise<void>
 }
 
 /**
@@ -119,7 +121,7 @@ export interface ServeTarget {
   readonly deps: () => PoolWorkerDeps
   readonly pool: string
   readonly id: string
-  readonly join: (options: JoinOptions) => Promise<PoolWorker>
+  readonly join: (options: JoinOptions, exit: WorkerExit) => Promise<PoolWorker>
 }
 
 export class WorkerLoop {
@@ -192,6 +194,10 @@ export class WorkerLoop {
         return token()
       },
       checkIn: () => this.#progress(),
+      ensure: async () => {
+        this.#progress()
+        await this.#yieldIfBlocked()
+      },
     }
     const { signal } = this.#stopWork
     while (!signal.aborted && !deps().closing.signal.aborted) {
@@ -202,7 +208,15 @@ export class WorkerLoop {
       this.#progress()
       if (decision === 'again') await new Promise<void>((resolve) => deps().clocks.soon(resolve))
       else await this.#pause(Math.min(IDLE_MS_MAX, this.#worker.ttlMs / 8), signal)
+      await this.#yieldIfBlocked()
     }
+  }
+
+  /** One turn of the event loop between blocking rounds is not enough for a check-in that must reconnect. */
+  async #yieldIfBlocked(): Promise<void> {
+    const { turns } = this.#target.deps()
+    const grant = PoolWorker.grantOf(this.#worker!)
+    if (turns.isBlocked(grant)) await turns.pause(grant.remainingMs())
   }
 
   /** Runs beside the rounds, so that neither delays the other. Calls `checked` after each check and at the end. */
@@ -275,8 +289,9 @@ export class WorkerLoop {
     const previous = this.#worker
     if (previous !== null) await this.#checkMayRejoin(previous)
     if (this.#ending !== null) return
-    const { join } = this.#options
-    const worker = await this.#target.join(previous === null ? join : { ...join, takeover: false }).catch((error) => {
+    const { join, keepPlace } = this.#options
+    const options = previous === null ? join : { ...join, takeover: false }
+    const worker = await this.#target.join(options, { keepPlace }).catch((error) => {
       if (error instanceof LeaseLostError || error.executed === 'unknown') this.#mayHaveJoined = true
       throw error
     })

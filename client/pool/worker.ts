@@ -12,8 +12,10 @@ import {
   LIMITS,
   type LossReason,
   WORKER_OPS,
+  type WorkerExit,
 } from '@leasehold/protocol'
 import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
+import type { EventLoopTurns } from '../lease/event-loop-turns.js'
 import { Grant, type GrantDeps } from '../lease/grant.js'
 import type { GrantTable } from '../lease/grant-table.js'
 import { DISPOSE_MS } from '../lease/lease.js'
@@ -44,6 +46,7 @@ export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDe
   /** The client's name. */
   readonly name: string
   readonly grants: GrantTable
+  readonly turns: EventLoopTurns
 }
 
 /**
@@ -64,6 +67,11 @@ export class PoolWorker implements AsyncDisposable {
     this.#grant = grant
     this.zone = zone
     deps.grants.add(grant)
+  }
+
+  /** Internal. */
+  static grantOf(worker: PoolWorker): Grant {
+    return worker.#grant
   }
 
   /** The name of the pool. */
@@ -103,6 +111,20 @@ export class PoolWorker implements AsyncDisposable {
     const leftMs = grant.remainingMs()
     if (grant.lost !== null) throw grant.lost
     if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
+  }
+
+  /**
+   * Like {@link PoolWorker.checkIn}, for use between synchronous steps: it also lets the event loop run, without which no
+   * check-in completes.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` once another process may have the id. Join again.
+   */
+  async ensure(): Promise<void> {
+    const { turns } = this.#deps
+    this.checkIn()
+    if (!turns.isBlocked(this.#grant)) return
+    await turns.pause(this.remainingMs())
+    this.checkIn()
   }
 
   /**
@@ -170,22 +192,26 @@ export interface JoinedGrants {
 export const isUnsupported = (error: unknown): boolean =>
   error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
 
-/** Implements `Pool.join`. */
+/** Implements `Pool.join`. `exit` is how the worker leaves if its client is closed. */
 export async function joinPool(
   deps: PoolWorkerDeps,
   pool: string,
   id: string,
   options: JoinOptions,
   joined: JoinedGrants,
+  exit: WorkerExit = {},
 ): Promise<PoolWorker> {
   const { signal } = options
   const { waitMs, ...args } = checked(() => checkJoin(deps, pool, id, options))
   const untilMs = deps.clocks.monotonicMs() + waitMs
   for (;;) {
-    try {
-      const grant = await joinOrTakeOver(deps, args, joined.get(id))
+    const joining = joinOrTakeOver(deps, { ...args, exit }, joined.get(id)).then((grant) => {
       joined.set(id, grant)
       return new PoolWorker(deps, grant, args.zone)
+    })
+    void deps.grants.track('join', joining)
+    try {
+      return await joining
     } catch (error) {
       const leftMs = untilMs - deps.clocks.monotonicMs()
       if (!(error instanceof LeaseHeldError) || leftMs <= 0) throw error
@@ -227,11 +253,11 @@ function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: Join
   }
 }
 
-type JoinArgs = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
+type JoinArgs = Omit<ReturnType<typeof checkJoin>, 'waitMs'> & { readonly exit: WorkerExit }
 
 async function join(
   deps: PoolWorkerDeps,
-  { pool, id, zone, weight, ttlMs, meta, takeover, callOptions }: JoinArgs,
+  { pool, id, zone, weight, ttlMs, meta, takeover, callOptions, exit }: JoinArgs,
   supersedes: number | undefined,
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
@@ -240,7 +266,11 @@ async function join(
     args: { name: pool, worker: id, zone, weight, ttlMs, supersedes, meta, takeover },
     ok: (granted, mark) => {
       const { token } = granted
-      const grant = new Grant(deps, { name, token, holder: deps.name, meta: null, ttlMs, worker: { pool, id } }, mark)
+      const grant = new Grant(
+        deps,
+        { name, token, holder: deps.name, meta: null, ttlMs, worker: { pool, id, exit } },
+        mark,
+      )
       grant.renewed(mark, granted)
       return grant
     },

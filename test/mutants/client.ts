@@ -54,8 +54,8 @@ export const clientMutants: readonly Mutant[] = [
   {
     name: 'client: a handover does not wait for work in flight',
     violates: 'the successor starts after the predecessor has stopped',
-    find: 'if (this.#count === 0) return Promise.resolve(true)',
-    replace: 'if (this.#count >= 0) return Promise.resolve(true)',
+    find: 'if (drain.tasks.size === 0) this.#end(token, drain)',
+    replace: 'if (drain.tasks.size >= 0) this.#end(token, drain)',
     tests: ['test/client/lease/lead.test.ts'],
   },
   {

@@ -1,0 +1,101 @@
+/**
+ * The steps of `close()`. Invariant: with `release`, a lease is released when its work has stopped and never before,
+ * also if its grant arrives while the client is closing.
+ */
+
+import type { Grant } from '../lease/grant.js'
+import { releaseGrant } from '../lease/release.js'
+import { startRenewal } from '../lease/renewals.js'
+import { Alarm, Timeout } from '../time/timer-wheel.js'
+import type { Core } from './assemble.js'
+
+/** The longest that close() waits for the cluster. */
+const CLOSE_MS = 1_000
+/** The longest that close() waits if it releases leases. Includes the wait for work under them to stop. */
+const CLOSE_RELEASE_MS = 2_000
+const RENEWALS_PER_TTL = 4
+
+/** `closeFeatures` closes quotas and pools while the connection is still open. */
+export async function closeCore(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
+  const { activeWork, calls, closing, connections, grants, streams, wheel } = core
+  const releases = new Set<Promise<void>>()
+  const releaseLater = (grant: Grant): void => {
+    const released: Promise<void> = releaseAfterWork(core, grant).then(() => void releases.delete(released))
+    releases.add(released)
+  }
+  // Failing one of these would leave behind a grant that the client could not release.
+  const requests = (): Promise<void>[] => grants.requests(release ? ['transfer', 'join'] : ['transfer'])
+  closing.abort()
+  if (release) {
+    grants.onAdded = releaseLater
+    for (const grant of grants.held()) releaseLater(grant)
+  }
+  const releasing = release && releases.size + requests().length > 0
+
+  // One timeout covers all steps.
+  let late = false
+  const timeout = new Timeout(() => {})
+  const expired = new Promise<void>((resolve) => {
+    timeout.due = () => {
+      late = true
+      resolve()
+    }
+  })
+  wheel.start(timeout, releasing ? CLOSE_RELEASE_MS : CLOSE_MS)
+  await closeFeatures()
+  while (!late && requests().length > 0) await Promise.race([Promise.all(requests()), expired])
+  calls.close(false)
+  const hasCalls = (): boolean => (connections.open || releasing) && calls.size > 0
+  const idle = (): Promise<void> => new Promise((resolve) => (calls.onIdle = resolve))
+  while (!late && (releases.size > 0 || hasCalls())) {
+    calls.setWaiter(timeout, true)
+    await Promise.race([releases.size > 0 ? Promise.all(releases) : idle(), expired])
+    calls.setWaiter(timeout, false)
+  }
+  calls.close(true)
+  activeWork.abandon()
+  streams?.lost()
+  await Promise.race([connections.close(), expired.then(() => connections.drop())])
+  wheel.clear(timeout)
+}
+
+/** Ends the grant locally at once, which signals its work. Never rejects. */
+function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
+  const { activeWork, grants } = core
+  const { token, worker } = grant.info
+  return new Promise((resolve) => {
+    const done = (): void => resolve()
+    const stopRenewing = continueRenewing(core, grant)
+    const onEnd = (running: readonly unknown[]): void => {
+      stopRenewing()
+      if (running.length > 0) done()
+      else releaseGrant(core, grant, { timeoutMs: CLOSE_RELEASE_MS }, worker?.exit).then(done, done)
+    }
+    activeWork.drain(token, { onEnd })
+    grant.releasedByClose = grant.lossReason === null
+    grants.markReleased(grant)
+    activeWork.advance(token)
+  })
+}
+
+/**
+ * Continues a grant's `renewFor` on a copy that only the cluster sees, because a short TTL would otherwise pass before
+ * the work has stopped. Returns a function that stops.
+ */
+function continueRenewing(core: Core, grant: Grant): () => void {
+  const { clocks, wheel } = core
+  const { renewer, info } = grant
+  if (renewer === null) return () => {}
+  const copy = grant.clone()
+  const schedule = (): void => wheel.set(alarm, clocks.monotonicMs() + info.ttlMs / RENEWALS_PER_TTL)
+  const alarm = new Alarm(() => {
+    if (renewer.leftMs() <= 0 || copy.lossReason !== null || grant.release !== null) return
+    startRenewal(core, copy, Math.min(info.ttlMs, renewer.leftMs()))
+    schedule()
+  })
+  schedule()
+  return () => {
+    wheel.clear(alarm)
+    copy.renewal?.withdrawUnlessAwaited()
+  }
+}

@@ -1,0 +1,332 @@
+/** Which work a handover or `close()` waits for, depending on who calls it, and what the caller of the work sees. */
+import { EventEmitter, once } from 'node:events'
+import type { Client, Lease, NotTransferredError } from '@leasehold/client'
+import type { TestCluster, TestTime } from '@leasehold/client/testing'
+import { OP } from '@leasehold/protocol'
+import t from '#tap'
+import { claim, failure } from '../support/assertions.js'
+import { error, FakeWorld } from '../support/fake.js'
+
+const sleep = (time: TestTime, ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
+
+type Work = (lease: Lease, signal: AbortSignal) => Promise<unknown>
+
+const FORMS: Record<string, (client: Client, work: Work) => Promise<unknown>> = {
+  withLease: (client, work) => client.withLease('n', {}, work),
+  withLeases: (client, work) => client.withLeases(['n'], {}, (group, signal) => work(group.leases[0]!, signal)),
+  lead: (client, work) => client.lead('n', {}, (lease, signal) => work(lease, signal).then(() => 'stop')),
+}
+
+/** Runs `start` against a member that grants everything, and returns when the first release reached it. */
+async function releaseTime(start: (client: Client, time: TestTime) => Promise<unknown>) {
+  const world = new FakeWorld()
+  await world.time.until(start(world.client(), world.time))
+  return { atMs: world.got(OP.release)[0]?.atMs, warnings: world.warnings }
+}
+
+/** Runs a generator as TypeScript's output for ES2016 does. */
+function compiled(generator: Generator<unknown>): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const resume = (): void => {
+      const { done, value } = generator.next()
+      if (done) resolve()
+      else Promise.resolve(value).then(resume, reject)
+    }
+    resume()
+  })
+}
+
+t.test('a handover from inside the work does not wait for that work', async (t) => {
+  const helper = async (lease: Lease, depth: number): Promise<boolean> => {
+    await null
+    return depth === 0 ? lease.handover() : await helper(lease, depth - 1)
+  }
+  const callers: Record<string, (lease: Lease, time: TestTime) => unknown> = {
+    awaited: async (lease) => t.same([await lease.handover(), await lease.handover()], [true, true]),
+    'not awaited': (lease) => void lease.handover(),
+    'deep in helpers': (lease) => helper(lease, 30),
+    'in Promise.all': (lease) => Promise.all([helper(lease, 1), null]),
+    'in then()': (lease) => Promise.resolve().then(() => lease.handover()),
+    'in a nested run()': (lease) => lease.run(() => helper(lease, 1)),
+    'in a callback that the work waits for': (lease, time) =>
+      new Promise((resolve) => time.after(0, () => lease.handover().then(resolve))),
+  }
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const [name, call] of Object.entries(callers)) {
+      const released = await releaseTime((client, time) =>
+        start(client, async (lease) => {
+          await sleep(time, 100)
+          await call(lease, time)
+          await sleep(time, 500)
+        }),
+      )
+      t.same(released, { atMs: 100, warnings: [] }, `${form}, ${name}`)
+    }
+  }
+})
+
+t.test('a handover waits for the work that only registered its caller', async (t) => {
+  const handlers: Record<string, (lease: Lease, shutdown: EventEmitter) => unknown> = {
+    listener: (lease, shutdown) => shutdown.once('now', () => lease.handover()),
+    promise: (lease, shutdown) => once(shutdown, 'now').then(() => lease.handover()),
+    'async function': async (lease, shutdown) => {
+      await once(shutdown, 'now')
+      await lease.handover()
+    },
+    'compiled listener': (lease, shutdown) =>
+      shutdown.once('now', () =>
+        compiled(
+          (function* () {
+            yield lease.handover()
+          })(),
+        ),
+      ),
+  }
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const [name, register] of Object.entries(handlers)) {
+      const released = await releaseTime((client, time) =>
+        start(client, async (lease) => {
+          const shutdown = new EventEmitter()
+          register(lease, shutdown)
+          void sleep(time, 100).then(() => shutdown.emit('now'))
+          await sleep(time, 600)
+        }),
+      )
+      t.same(released, { atMs: 600, warnings: [] }, `${form}, ${name}`)
+    }
+  }
+})
+
+t.test('work that was compiled to a generator can hand over, with a warning', async (t) => {
+  const released = await releaseTime((client, time) =>
+    client.withLease('n', {}, (lease) =>
+      compiled(
+        (function* () {
+          yield sleep(time, 100)
+          yield lease.handover()
+        })(),
+      ),
+    ),
+  )
+  t.match(released, { atMs: 100, warnings: [/Compile for ES2017 or later/] })
+})
+
+t.test('a handover from inside waits for other work, and so does the end of the work', async (t) => {
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const awaited of [true, false]) {
+      const released = await releaseTime((client, time) =>
+        start(client, async (lease) => {
+          void lease.run(() => sleep(time, 700))
+          const handover = lease.handover()
+          if (awaited) await handover
+        }),
+      )
+      t.same(released, { atMs: 700, warnings: [] }, `${form}, awaited: ${awaited}`)
+    }
+  }
+})
+
+t.test('a handover or close() that run() does not await waits for it', async (t) => {
+  for (const closes of [false, true]) {
+    const { atMs } = await releaseTime(async (client, time) => {
+      const lease = await client.acquire('n')
+      await lease.run(async () => {
+        void (closes ? client.close({ release: true }) : lease.handover())
+        await sleep(time, 700)
+      })
+    })
+    t.equal(atMs, 700)
+  }
+})
+
+t.test('close() frees the lease of work that awaits it, also while a handover waits for that work', async (t) => {
+  for (const [form, start] of Object.entries(FORMS)) {
+    const { atMs } = await releaseTime((client, time) =>
+      start(client, async (lease, signal) => {
+        time.after(100, () => lease.handover())
+        await once(signal, 'abort')
+        await client.close({ release: true })
+      }),
+    )
+    t.equal(atMs, 100, form)
+  }
+})
+
+t.test('a listener that closes the client again does not cut the first close() short', async (t) => {
+  const { atMs } = await releaseTime((client, time) =>
+    client.withLease('n', {}, async (_, signal) => {
+      signal.addEventListener('abort', () => client.close())
+      time.after(100, () => client.close({ release: true }))
+      await sleep(time, 600)
+    }),
+  )
+  t.equal(atMs, 600)
+})
+
+t.test('work that runs until its signal aborts is stopped once the other work has ended', async (t) => {
+  for (const [form, start] of Object.entries(FORMS)) {
+    const released = await releaseTime((client, time) =>
+      start(client, async (lease, signal) => {
+        void lease.run(() => sleep(time, 300))
+        time.after(100, () => lease.handover())
+        await once(signal, 'abort')
+        t.match([signal.reason, lease.lost], [{ code: 'LEASE_LOST', reason: 'released' }, null])
+        await sleep(time, 50)
+      }),
+    )
+    t.same(released, { atMs: 350, warnings: [] }, form)
+  }
+})
+
+t.test('a handover warns if it stops waiting', async (t) => {
+  const released = await releaseTime((client, time) =>
+    client.withLease('n', {}, (lease) => {
+      time.after(0, async () => t.equal(await lease.handover({ drain: 200 }), false))
+      return sleep(time, 600)
+    }),
+  )
+  t.match(released, { atMs: 200, warnings: [/waited 200 ms for work that is still running/] })
+})
+
+claim('a handover does not hide that the lease expired under the work', async (t, cluster) => {
+  const expired = cluster.client().withLease('n', { ttl: 300 }, (lease) => {
+    cluster.time.after(0, () => lease.handover())
+    return sleep(cluster.time, 2_000)
+  })
+  t.match(await cluster.until(failure(expired)), { code: 'LEASE_LOST', reason: 'expired' })
+})
+
+t.test('lead() starts no round during a handover but renews, and continues if it is aborted', async (t) => {
+  const world = new FakeWorld()
+  const { time } = world
+  const leases: Lease[] = []
+  void failure(
+    world.client().lead('n', { ttl: 300 }, async (lease) => {
+      leases.push(lease)
+      await sleep(time, 50)
+      return 'again'
+    }),
+  )
+  await time.advance(70)
+  const lease = leases[0]!
+  const hold = lease.hold()
+  const cancel = new AbortController()
+  const aborted = failure(lease.handover({ signal: cancel.signal }))
+  await time.advance(2_000)
+  t.same([leases.length, lease.lost], [2, null])
+  cancel.abort()
+  t.equal((await aborted).code, 'ABORTED')
+  await time.advance(10)
+  t.same([leases.length, leases[2] === lease], [3, true])
+  hold[Symbol.dispose]()
+  t.equal(await time.until(lease.handover()), true)
+  await time.advance(1_000)
+  t.same([leases.at(-1)!.token, world.warnings], [2, []], 'it campaigns again')
+})
+
+t.test('lead() does not report work that a handover rejects', async (t) => {
+  const { warnings } = await releaseTime((client, time) =>
+    client.lead('n', {}, async (lease) => {
+      if (lease.token > 1) return 'stop'
+      time.after(10, () => lease.handover())
+      await sleep(time, 50)
+      return lease.run(() => 'again')
+    }),
+  )
+  t.same(warnings, [])
+})
+
+/** Starts `withLease` with 200 ms of work, and queues `first` and then `green` behind it. */
+async function blueWithWaiters(cluster: TestCluster) {
+  cluster.network.latencyMs = () => 5
+  const blue = cluster.client()
+  let done: Promise<string> | undefined
+  const lease = await cluster.until(
+    new Promise<Lease>((resolve) => {
+      done = blue.withLease('n', {}, (held) => {
+        resolve(held)
+        return sleep(cluster.time, 200).then(() => 'result')
+      })
+    }),
+  )
+  const waiters: Promise<string>[] = []
+  for (const holder of ['first', 'green']) {
+    waiters.push(
+      cluster
+        .client()
+        .acquire('n', { holder, wait: '5s' })
+        .then(() => holder),
+    )
+    await cluster.advance(60)
+  }
+  return { blue, lease, done: done!, next: Promise.any(waiters) }
+}
+
+claim('a close() during a handover leaves the lease to its recipient', async (t, cluster) => {
+  const { blue, lease, done, next } = await blueWithWaiters(cluster)
+  const results = [lease.handover({ to: 'green' }), blue.close({ release: true }), done, next]
+  t.same(await cluster.until(Promise.all(results), 200), [true, undefined, 'result', 'green'])
+})
+
+claim('withLease() releases a lease whose recipient was not waiting', async (t, cluster) => {
+  const { lease, done, next } = await blueWithWaiters(cluster)
+  const { kept } = (await cluster.until(failure(lease.handover({ to: 'nobody' })))) as NotTransferredError
+  t.equal(kept.lost, 'released')
+  t.same(await cluster.until(Promise.all([done, next]), 100), ['result', 'first'])
+})
+
+claim('a release during a failing transfer ends what is kept, whichever object started each', async (t, cluster) => {
+  const keptBy = async (lease: Lease) => ((await failure(lease.transfer('nobody'))) as NotTransferredError).kept
+  for (const failedBefore of [false, true]) {
+    const original = await cluster.until(cluster.client().acquire('n'))
+    const kept = keptBy(failedBefore ? await cluster.until(keptBy(original)) : original)
+    t.equal(await cluster.until(original.release()), true)
+    t.equal((await kept).remainingMs(), 0)
+  }
+})
+
+t.test('a release does not overtake a transfer that is being retried', async (t) => {
+  const world = new FakeWorld()
+  world.answer = (request) =>
+    request.op === OP.transfer && request.attempt === 1 ? error('NO_QUORUM') : world.obliging(request)
+  await world.time.until(world.client().withLease('n', {}, (lease) => void lease.handover({ to: 'green' })))
+  t.same(
+    world.received.slice(-3).map(({ op }) => op),
+    [OP.transfer, OP.transfer, OP.release],
+  )
+})
+
+claim('close({ release: true }) makes a serving worker leave at any moment, as keepPlace says', async (t, cluster) => {
+  const operator = cluster.client()
+  await cluster.until(operator.setPool('p', { settleMs: 0 }))
+  await cluster.until(operator.pool('p').join('other', { ttl: '1h' }))
+  cluster.network.latencyMs = () => 2
+  const outcomes = new Set<string>()
+  for (const keepPlace of [false, true]) {
+    for (const atMs of [0, 1, 3, 50]) {
+      for (const order of [['close'], ['abort', 'close'], ['close', 'abort']]) {
+        const client = cluster.client()
+        await cluster.until(client.ready())
+        const stop = new AbortController()
+        const before = (await cluster.until(operator.getPool('p')))!.down
+        let running = 0
+        const work = async () => {
+          running++
+          await sleep(cluster.time, 200)
+          running--
+          return 'again' as const
+        }
+        const serving = client
+          .pool('p')
+          .serve(`w${keepPlace}${atMs}${order.join('')}`, work, { keepPlace, signal: stop.signal })
+        const served = serving.catch(() => {}).then(() => running)
+        await cluster.advance(atMs)
+        for (const call of order) void (call === 'abort' ? stop.abort() : client.close({ release: true }))
+        await cluster.advance(20)
+        const { up, down } = (await cluster.until(operator.getPool('p')))!
+        outcomes.add(`keepPlace ${keepPlace}: up ${up}, down ${down - before}, running ${await cluster.until(served)}`)
+      }
+    }
+  }
+  t.same([...outcomes], ['keepPlace false: up 1, down 0, running 0', 'keepPlace true: up 1, down 1, running 0'])
+})
