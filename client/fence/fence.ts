@@ -4,7 +4,7 @@
  * share a lease are fenced per slot: see token.ts.
  */
 import { brandError, LeaseholdError, LeaseLostError } from '../errors.js'
-import { checkedGrant, checkedRaise, fenceKeys, type IntegerLike, type TokenInput } from './token.js'
+import { type AnyToken, checkedGrant, checkedRaise, fenceKeys, type IntegerLike } from './token.js'
 
 /** Storage for the highest fencing token of each resource. It must be kept with the resource that it protects. */
 export interface FenceStore {
@@ -52,7 +52,7 @@ export interface Fence {
    * or `slot` is not below `slots`.
    * @throws `INTERNAL` if the store returns something other than the highest token.
    */
-  check(resource: string, token: TokenInput): Promise<void>
+  check(resource: string, token: AnyToken): Promise<void>
 }
 
 /**

@@ -11,4 +11,4 @@ export {
 export { type LevelFenceStore, type LevelLike, levelFenceStore } from './level.js'
 export { type SqlFence, type SqlFenceOptions, type SqlStatement, type SqlValue, sqlFence } from './sql.js'
 export type { SqlDialect } from './sql-condition.js'
-export type { IntegerLike, SlotToken, TokenInput, TokenLike } from './token.js'
+export type { AnyToken, IntegerLike, SlotToken, TokenLike } from './token.js'

@@ -4,7 +4,7 @@
  */
 import { LeaseholdError } from '../errors.js'
 import { type BuiltInFenceStore, FencedError } from './fence.js'
-import { checkedGrant, checkedRaise, fenceKeys, resourceOf, type TokenInput } from './token.js'
+import { type AnyToken, checkedGrant, checkedRaise, fenceKeys, resourceOf } from './token.js'
 
 /** The part of abstract-level that the store uses. Any sublevel with UTF-8 keys and values satisfies it. */
 export interface LevelLike<Operation> {
@@ -32,7 +32,7 @@ export interface LevelFenceStore<Operation> extends BuiltInFenceStore {
    * @throws `INVALID_ARGUMENT` if the token is not a positive safe integer, or `slot` is not below `slots`.
    * @throws `INTERNAL` if the stored fencing token is corrupt.
    */
-  write(resource: string, token: TokenInput, operations: readonly Operation[]): Promise<void>
+  write(resource: string, token: AnyToken, operations: readonly Operation[]): Promise<void>
 }
 
 /**

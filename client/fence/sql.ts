@@ -6,7 +6,7 @@
 import { invalidArgument } from '../errors.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { exactly, isColumn, notFenced, type SqlDialect } from './sql-condition.js'
-import { checkedGrant, type TokenInput } from './token.js'
+import { type AnyToken, checkedGrant } from './token.js'
 
 /** A value that can be bound to a statement parameter. */
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array
@@ -62,20 +62,20 @@ type Bind = (value: SqlValue) => string
  */
 export interface SqlFence {
   /** Builds a fenced UPDATE of the columns in `set`. A soft-deleted row counts as missing. */
-  update(key: Row, set: Row, token: TokenInput): SqlStatement
+  update(key: Row, set: Row, token: AnyToken): SqlStatement
   /**
    * Builds an INSERT that becomes a fenced update if the key exists. It also restores a soft-deleted row. In MySQL, it
    * fails with error 1242 (`ER_SUBQUERY_NO_1_ROW`) if it is fenced, or if another row has one of its unique values.
    */
-  upsert(key: Row, set: Row, token: TokenInput): SqlStatement
+  upsert(key: Row, set: Row, token: AnyToken): SqlStatement
   /** Builds a fenced DELETE or, with `removedColumn`, an UPDATE that soft-deletes the row and stores the token. */
-  remove(key: Row, token: TokenInput): SqlStatement
+  remove(key: Row, token: AnyToken): SqlStatement
   /**
    * Builds only the WHERE condition, for a custom statement. That statement must also set the token column.
    * Column names are unqualified, so the table may have an alias.
    * @param first - Number of the condition's placeholder in the `'$'` style. Defaults to 1.
    */
-  predicate(token: TokenInput, first?: number): SqlStatement
+  predicate(token: AnyToken, first?: number): SqlStatement
 }
 
 const OPTIONS: KnownOptions<SqlFenceOptions> = {
@@ -163,7 +163,7 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     notFenced(target, spell(tokenColumn), bind(token), token),
     ...(removedColumn === undefined ? [] : [`${spell(removedColumn)} IS NOT TRUE`]),
   ]
-  const where = (key: Row, token: TokenInput, bind: Bind) => {
+  const where = (key: Row, token: AnyToken, bind: Bind) => {
     const matches = equalities(checkedKey(key), bind, qualified)
     return `WHERE ${[...matches, ...writable(checkedToken(token), bind, qualified)].join(' AND ')}`
   }
@@ -219,7 +219,7 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
   }
 }
 
-const checkedToken = (token: TokenInput): number => checkedGrant(token).token
+const checkedToken = (token: AnyToken): number => checkedGrant(token).token
 
 /** Splits `schema.table`. Any further dot stays in the table's name, which is then invalid. */
 const tablePath = (table: string): string[] => /^([^.]+)\.(.+)$/.exec(table)?.slice(1) ?? [table]

@@ -27,7 +27,7 @@ export type TokenLike = number | SlotToken
 export type IntegerLike = number | bigint | string
 
 /** A {@link TokenLike} whose numbers may have been read from a database or a message. */
-export type TokenInput = IntegerLike | { readonly [Field in keyof SlotToken]: IntegerLike }
+export type AnyToken = IntegerLike | { readonly [Field in keyof SlotToken]: IntegerLike }
 
 /** The keys that one check uses. The token passes if neither `own` nor `other` holds a higher one. */
 export interface FenceKeys {
@@ -50,7 +50,7 @@ function toNumber(value: unknown): unknown {
 }
 
 /** Validates a fencing token or a lease. Throws `INVALID_ARGUMENT`. */
-export function checkedGrant(value: TokenInput): SlotToken {
+export function checkedGrant(value: AnyToken): SlotToken {
   return checked(() => {
     if (typeof value !== 'object' || value === null) return { token: checkToken(toNumber(value)), slot: 0, slots: 1 }
     const token = checkToken(toNumber(value.token))
