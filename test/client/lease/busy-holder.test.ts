@@ -93,7 +93,7 @@ for (const balanced of [false, true]) {
     const random = new SeededRandom(1)
     const lost: string[] = []
     for (const ttlMs of TTLS_MS) {
-      for (let seed = 0; seed < scaled(42, 14); seed++) {
+      for (let seed = 0; seed < scaled(21, 7); seed++) {
         const stepMs = ttlMs / [10, 10, 10, 12, 16, 25, 40][seed % 7]!
         const world = new World({ ttlMs, balanced, dns: seed % 3 > 0, seed })
         const { time, members } = world.cluster

@@ -1,5 +1,8 @@
 /** DNS lookups that take longer than the connection timeout. */
-import { coalescingLookup } from '@leasehold/client/internals'
+import type { LookupAddress } from 'node:dns'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
+import { coalescingLookup, webSocketDialer } from '@leasehold/client/internals'
 import { TestMachine, TestTime } from '@leasehold/client/testing'
 import t from '#tap'
 import { BusyProcess } from '../support/busy-process.js'
@@ -54,4 +57,33 @@ t.test('a result that only waited for a stall of the process is not cached', asy
     await time.advance(10)
   }
   t.same(found, ['10.0.0.1', '10.0.0.2'])
+})
+
+t.test('an address that accepted the connection during a stall is not given up', async (t) => {
+  const server = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.teardown(() => void server.close())
+  const stallMs = 300
+  const dial = webSocketDialer((_name, _options, found: (error: null, all: LookupAddress[]) => void) => {
+    // Nothing listens on the second address.
+    setImmediate(found, null, [
+      { address: '127.0.0.1', family: 4 },
+      { address: '::1', family: 6 },
+    ])
+    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMs))
+  })
+  const outcome = await new Promise<string>((resolve) => {
+    const ignore = () => {}
+    const socket = dial(`http://m1.test:${(server.address() as AddressInfo).port}`, {
+      // Far more than the stall, so that a slow machine cannot exceed it.
+      stallMs: 100 * stallMs,
+      reached: () => resolve('reached'),
+      ended: resolve,
+      opened: ignore,
+      message: ignore,
+      pong: ignore,
+    })
+    t.teardown(() => socket.terminate())
+  })
+  t.equal(outcome, 'reached')
 })
