@@ -9,7 +9,7 @@ import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import { ERRORS } from '@leasehold/protocol'
 import { type FastifyError, fastify } from 'fastify'
 import { Authenticator, type AuthenticatorOptions } from '../access/index.js'
-import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
+import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
@@ -69,17 +69,15 @@ export interface HttpOptions {
   readonly askPeers?: AskPeers
   /** Starts a backup of this member's state. Without it, the route is not registered. */
   readonly backup?: (takenAtMs: number) => Promise<NodeJS.ReadableStream>
-  /** The quota service. Used only if `intake` is not given. */
-  readonly quotas?: IntakeOptions['quotas']
-  /** Publishes pool maps. Without it, pools cannot be watched on this member. */
-  readonly publisher?: SessionsOptions['publisher']
+  /** Publishes pool maps. */
+  readonly publisher: NonNullable<SessionsOptions['publisher']>
   /** The TLS listener. Default: plain HTTP. */
   readonly port?: TlsClientPort
   readonly auth?: Pick<AuthenticatorOptions, 'issuers' | 'awaits'>
   /** Default: the rules for a member that listens on loopback. */
   readonly originRules?: OriginRules
-  /** Admission control. Default: a new instance. */
-  readonly intake?: Intake
+  /** Admission control. */
+  readonly intake: Intake
   /** Overrides of `HTTP_LIMITS`. Production only lowers the connection limits, to fit the open-file limit. */
   readonly limits?: Partial<HttpLimits>
 }
@@ -182,23 +180,14 @@ const isRequestId = (text: string): boolean =>
   text.length <= HTTP_LIMITS.requestIdBytesMax && /^[\x21-\x7e]+$/.test(text)
 
 function createContext(options: HttpOptions, limits: HttpLimits, app: App): Context {
-  const { replica, clock, random, telemetry, info, quotas, publisher, peers, backup } = options
-  const intake =
-    options.intake ?? createIntake({ replica, clock, random, telemetry, ...(quotas !== undefined && { quotas }) })
+  const { replica, clock, random, telemetry, info, intake, publisher, peers, backup } = options
   const url = (): string | null => info.url ?? listeningUrl(app, options.port === undefined ? 'http' : 'https')
   const leader = {
     get leaderUrl() {
       return leaderUrlOf({ replica, url })
     },
   }
-  const sessions = createSessions({
-    replica,
-    intake,
-    clock,
-    telemetry,
-    info: leader,
-    ...(publisher !== undefined && { publisher }),
-  })
+  const sessions = createSessions({ replica, intake, clock, telemetry, info: leader, publisher })
   const services = { replica, intake, sessions, clock, random, telemetry, limits, url }
   return {
     ...services,

@@ -1,12 +1,9 @@
 /** Tests Leasehold-Sequence and Leasehold-Format on in-memory members, in simulated time. */
 import { FORMATS } from '@leasehold/protocol'
-import { createHttp } from '@leasehold/server/http'
-import { silent } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
 import t, { type Test } from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
-import type { MemoryMember } from '../support/memory-member.js'
-import { seeded } from '../support/random.js'
+import { httpOf } from '../support/member.js'
 
 const [A, B] = ['a'.repeat(16), `B_-9${'b'.repeat(60)}`]
 const STALE = { code: 'STALE' }
@@ -14,13 +11,10 @@ const INVALID = { status: 400, code: 'INVALID_ARGUMENT' }
 
 async function start(t: Test, options: Partial<ReplicaOptions> = {}) {
   const cluster = await startCluster(3, 1, options)
-  const serve = async ({ replica, clock }: MemoryMember) => {
-    const app = await createHttp({ replica, clock, random: seeded(1), telemetry: silent, info: { version: '0' } })
-    t.teardown(() => cluster.until(app.close()))
-    return app
-  }
+  await cluster.serve()
   const members = [...cluster.followers, cluster.leader]
-  const apps = await Promise.all(members.map(serve))
+  const apps = await Promise.all(members.map((member) => httpOf(member)))
+  t.teardown(() => cluster.until(Promise.all(apps.map((app) => app.close()))))
   const open = async (at: number, method: 'PUT' | 'POST' | 'DELETE', path: string, headers = {}, payload?: object) => {
     const response = await apps[at]!.inject({ method, url: `/v1/${path}`, headers, ...(payload && { payload }) })
     return { status: response.statusCode, format: response.headers['leasehold-format'], ...response.json() }
@@ -36,7 +30,7 @@ async function start(t: Test, options: Partial<ReplicaOptions> = {}) {
       await members[at]!.stop()
       await members[at]!.start(restarted)
       await cluster.ready()
-      apps[at] = await serve(members[at]!)
+      apps[at] = await httpOf(members[at]!)
     },
     open,
     send,
