@@ -18,7 +18,7 @@ import type { SessionListener } from './session.js'
 const OPTIONS = { timeoutMs: 5_000 } as const
 const KEEPS_IN_FLIGHT_MAX = 256
 /** How long nothing is sent after a failure. */
-const PAUSE_MS = { upgradePending: 10_000, other: 250 } as const
+const PAUSE_MS = { unsupported: 10_000, other: 250 } as const
 /** Limits the acknowledgments of a client that sends one burst after another, each of which acknowledges the last. */
 const IDLE_ACKS = { everyMs: 1_000, burst: 8 } as const
 
@@ -76,8 +76,9 @@ export class Acknowledger implements SessionListener {
   #send<D extends Operation, T>(request: RequestSpec<D, T>): Promise<T | 'unsupported' | 'failed'> {
     const send = () => sendRequest(this.#deps, OPTIONS, { ...request, keepAlive: false })
     return NO_CONTEXT.runInAsyncScope(send).catch(({ code }: LeaseholdError) => {
-      if (code !== 'UPGRADE_PENDING') return 'failed'
-      this.#pause(PAUSE_MS.upgradePending)
+      // The cluster is before format 6. Unlike UPGRADE_PENDING, this error costs no retry budget.
+      if (code !== 'INVALID_ARGUMENT') return 'failed'
+      this.#pause(PAUSE_MS.unsupported)
       return 'unsupported'
     })
   }

@@ -1,7 +1,9 @@
 /** Every operation, and what follows from their declarations. README.md explains how to add or change one. */
+
 import { decodeRequest, type Sender } from '../codec/layout.js'
 import { isAbsent } from '../codec/optional.js'
 import type { Named } from '../codec/shape.js'
+import { FIRST_FORMAT } from '../formats.js'
 import type { Op } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
 import { ALLOWANCE_OPS } from './allowances.js'
@@ -78,9 +80,10 @@ export function parseRequest(op: number, body: readonly unknown[], sender?: Send
   return decodeRequest(operation, body, sender) as ClientCommand | Query
 }
 
-/** The first format that can log the command. Its droppable fields count only if `withDroppable` is true. */
+/** The first format that can log the command. What is droppable counts only if `withDroppable` is true. */
 export function formatOf(command: Command, withDroppable = true): number {
-  let { format } = byNumber[command.op] as Extract<Operation, { readonly format: number }>
+  const operation = byNumber[command.op] as Extract<Operation, { readonly format: number }>
+  let format = withDroppable || !operation.droppable ? operation.format : FIRST_FORMAT
   for (const [name, { optional, formatOf }] of gatedFields[command.op]!) {
     const value = (command as Named)[name]
     if (value === undefined) continue

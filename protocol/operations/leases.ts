@@ -113,6 +113,7 @@ const BY_HOLDER = {
 /** What a session does to its own idempotency records. */
 const ON_RECORDS = {
   format: ACKNOWLEDGE_FORMAT,
+  droppable: true,
   workClass: 'release',
   permissions: null,
   requestToken: null,

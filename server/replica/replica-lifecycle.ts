@@ -463,8 +463,7 @@ export class ReplicaLifecycle implements Replica {
 }
 
 /** Sent with the code that an older member returns, so that clients fall back at once instead of retrying. */
-const EXTENSION_PENDING =
-  'the last field of this worker request needs every member to be upgraded; send the request without it'
+const EXTENSION_PENDING = 'this request, or its last field, needs every member to be upgraded; continue without it'
 
 /** Creates and starts a replica. Rejects if the log cannot be replayed. */
 export async function createReplica(options: ReplicaOptions): Promise<Replica> {

@@ -23,7 +23,7 @@ setFlagsFromString('--expose-gc')
 const collectGarbage: () => void = runInNewContext('gc')
 
 t.setTimeout(3_600_000)
-const engine = (ports: ProcessPorts, member: MemoryMember) => raftEngine(ports, member, 0)
+const engine = (ports: ProcessPorts, member: MemoryMember) => raftEngine(ports, member, 1)
 const cluster = await new MemoryCluster({ engine, serve: true, replica: REPLICA }, virtualNetwork).start(1)
 const { state } = cluster.leader.replica
 const [client, owner] = [cluster.client(), cluster.client()]

@@ -9,6 +9,7 @@ import { machineMutants } from './machine.js'
 import type { Mutant } from './mutant.js'
 import { quotaMutants } from './quota.js'
 import { raftMutants } from './raft.js'
+import { recordMutants } from './records.js'
 import { replicaMutants } from './replica.js'
 import { storageMutants } from './storage.js'
 
@@ -22,6 +23,7 @@ export const mutants: readonly Mutant[] = [
   ...machineMutants,
   ...quotaMutants,
   ...raftMutants,
+  ...recordMutants,
   ...replicaMutants,
   ...storageMutants,
 ]

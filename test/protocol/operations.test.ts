@@ -232,6 +232,7 @@ t.test('a field of a later format raises the format, unless it is absent or may 
   const leave = { op: OP.workerLeave, principal: 'p', name: 'n', worker: 'w', token: 1 } as const
   const formats = (command: Command) => [formatOf(command), formatOf(command, false)]
   t.strictSame(formats({ ...leave, disposed: true, crashed: true }), [5, 3])
+  t.strictSame(formats({ op: OP.acknowledge, principal: 'p', scope: 's:1', lowest: 2 }), [6, 1])
   t.strictSame(formats({ ...leave, keepPlace: true, crashed: false }), [4, 4])
   const role = { kind: 'roleSet', name: 'r', rules: null, principals: null } as const
   for (const change of [

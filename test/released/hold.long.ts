@@ -55,7 +55,7 @@ async function tryFormat6(t: Test, url: string, format: number): Promise<void> {
   const waiting = client.withLease('early', { wait: '1h' }, () => {})
   for (let count = 0; count < 80; count++) await client.withLease('short', {}, () => {})
   await Promise.all([held.release(), waiting])
-  t.ok(client.stats().refusals.UPGRADE_PENDING, 'the client asked to keep the record of its wait')
+  t.ok(client.stats().refusals.INVALID_ARGUMENT, 'the client asked to keep the record of its wait')
 }
 
 for (const format of [2, 3] as const) {

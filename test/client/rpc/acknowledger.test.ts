@@ -43,6 +43,7 @@ for (const holdFormat of [undefined, 5]) {
     await cluster.waitFor('all wait', () => state().waiterCount === 4)
     const most = await lockMany(client, 300)
     t.ok(holdFormat === undefined ? most < 160 : most > 300, `at most ${most} records`)
+    t.equal(client.stats().retries, 0, 'an older format costs no retry budget')
     const { leader } = cluster
     leader.kill()
     await leader.start(holdFormat === undefined ? {} : { holdFormat })
@@ -85,7 +86,7 @@ t.test('the mark passes a request only once the cluster has its record, and olde
   const cases = [
     { revision: 4, answer: [OK, true], passes: true },
     { revision: 4, answer: [OK, false], passes: false },
-    { revision: 4, answer: error('UPGRADE_PENDING'), passes: false },
+    { revision: 4, answer: error('INVALID_ARGUMENT'), passes: false },
     { revision: 4, answer: null, passes: false },
     { revision: 3, answer: [OK, true], passes: false },
   ] as const
