@@ -7,6 +7,7 @@
  */
 
 import {
+  checkMs,
   checkName,
   checkSlots,
   checkTtlMs,
@@ -93,14 +94,14 @@ export function checkAcquire(
   if ((options as RunOptions).renewFor !== undefined)
     throw invalidArgument('renewFor needs a function to run: pass it to withLease(), withLeases() or run()')
   const callOptions = parseCallOptions(deps, method, options, OPTIONS)
-  const { priority, lockDelayMs, meta } = LEASE_OPS.acquire.fields
+  const { priority, meta } = LEASE_OPS.acquire.fields
   return checked(() => ({
     name: checkName(name, 'name'),
     holder: checkName(options.holder ?? deps.holder, 'holder'),
     ttlMs: checkTtlMs(options.ttl === undefined ? LIMITS.ttlMsDefault : durationMs(options.ttl, 'ttl'), 'ttl'),
     waitMs: checkWait(options.wait ?? 0),
     priority: priority.check(options.priority ?? priority.default, 'priority'),
-    lockDelayMs: lockDelayMs.check(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay'),
+    lockDelayMs: checkMs(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay', 0, LIMITS.lockDelayMsMax),
     meta: meta.check(options.meta ?? null, 'meta'),
     slots: checkSlots(options.slots ?? 1),
     callOptions,

@@ -8,6 +8,7 @@ t.test('errors about durations name the unit', async (t) => {
   const client = cluster.client()
   await t.rejects(client.acquire('a', { ttl: 30 }), { message: /ttl must be from 100 ms to 86400000 ms, not 30 ms/ })
   await t.rejects(client.acquire('a', { ttl: '300' as '300s' }), { message: /ttl must be milliseconds or a duration/ })
+  await t.rejects(client.acquire('a', { lockDelay: '2h' }), { message: /lockDelay must be from 0 ms to 3600000 ms/ })
 })
 
 t.test('a rate without a unit of time causes one warning, and a number of milliseconds none', async (t) => {
