@@ -2,7 +2,7 @@
 import { EventEmitter, once } from 'node:events'
 import type { Client, Lease, NotTransferredError } from '@leasehold/client'
 import type { TestCluster, TestTime } from '@leasehold/client/testing'
-import { OP } from '@leasehold/protocol'
+import { LIMITS, OP } from '@leasehold/protocol'
 import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { error, FakeWorld } from '../support/fake.js'
@@ -266,6 +266,37 @@ claim('a close() during a handover leaves the lease to its recipient', async (t,
   const { blue, lease, done, next } = await blueWithWaiters(cluster)
   const results = [lease.handover({ to: 'green' }), blue.close({ release: true }), done, next]
   t.same(await cluster.until(Promise.all(results), 200), [true, undefined, 'result', 'green'])
+})
+
+claim('close() keeps renewing for renewFor while work stops that outlasts the TTL', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const client = cluster.client()
+  const fromMs = cluster.time.nowMs
+  const done = client.withLease('n', { ttl: 200, renewFor: '1m' }, () => sleep(cluster.time, 1_900))
+  await cluster.advance(10)
+  const closed = client.close({ release: true })
+  await cluster.until(cluster.client().acquire('n', { wait: '1m' }))
+  t.equal(cluster.time.nowMs - fromMs, 1_900)
+  await cluster.until(Promise.all([done, closed]))
+})
+
+claim('a grant that arrives as the client closes is released, and no work starts under it', async (t, cluster) => {
+  const observer = cluster.client()
+  for (let microtasks = 0; microtasks < 8; microtasks++) {
+    const client = cluster.client()
+    await cluster.until(client.ready())
+    const lateStarts: boolean[] = []
+    const held = client.withLease('n', {}, () => void lateStarts.push(client.closed)).catch(() => {})
+    // All replies arrive in one frame, and their callers resume a few microtasks apart.
+    const closed = client.acquire('m').then(async () => {
+      for (let tick = 0; tick < microtasks; tick++) await null
+      await client.close({ release: true })
+    })
+    const late = client.withLease('o', {}, () => void lateStarts.push(client.closed)).catch(() => {})
+    const later = client.acquire('p', { wait: Number.POSITIVE_INFINITY, slots: 2 }).catch(() => {})
+    await cluster.until(Promise.all([held, closed, late, later]))
+    t.same([(await cluster.until(observer.list())).leases, lateStarts.includes(true)], [[], false], `${microtasks}`)
+  }
 })
 
 claim('withLease() releases a lease whose recipient was not waiting', async (t, cluster) => {

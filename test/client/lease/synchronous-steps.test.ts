@@ -61,7 +61,7 @@ const FORMS: Record<string, Form> = {
 }
 
 for (const [name, form] of Object.entries(FORMS)) {
-  t.test(`${name} keeps its grant, also if each renewal must reconnect`, async (t) => {
+  t.test(`${name} keeps its grant through lost connections`, async (t) => {
     for (const stepMs of [3, TTL_MS / 10]) {
       await using world = await setUp(stepMs)
       const { cluster, time } = world
@@ -78,6 +78,19 @@ for (const [name, form] of Object.entries(FORMS)) {
     }
   })
 }
+
+t.test('a reconnect that needs more turns of the event loop than there are steps left completes', async (t) => {
+  for (const [name, form] of Object.entries(FORMS)) {
+    await using world = await setUp(TTL_MS / 5)
+    let steps = 0
+    const step = async () => {
+      if (++steps === 3) world.cluster.network.cut()
+      await world.step()
+      return steps < 8
+    }
+    await t.resolves(world.cluster.until(form(world.client, step)), name)
+  }
+})
 
 t.test('while the cluster is unreachable, the work continues until its validity ends', async (t) => {
   await using world = await setUp(50)
