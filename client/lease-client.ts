@@ -175,7 +175,7 @@ export class LeaseClient implements AsyncDisposable {
     const thenFree = (free: () => Promise<void>): Promise<void> =>
       afterDrains(core, grants, renewUntilMs - core.clocks.monotonicMs(), free)
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
-    const running = runWork(core, grants, { ...options, interruptible: true }, (signal) => work(held, signal))
+    const running = runWork(core, grants, { ...options, main: work }, (signal) => work(held, signal))
     const result = await running.catch(async (error: unknown) => {
       await thenFree(() => held[Symbol.asyncDispose]())
       throw error

@@ -7,16 +7,14 @@
  */
 
 import type { Clocks } from '../time/clocks.js'
-import { findCallers } from './callers.js'
+import { type Candidate, findCallers } from './callers.js'
 
 /** How often a caller checks whether the work that it waits for is in turn waiting for that caller. */
 const DEADLOCK_CHECK_MS = 100
 const NO_TASKS: ReadonlySet<Task> = new Set()
 
 /** One piece of running work. */
-export interface Task {
-  /** The function that calls and awaits the work, by which `findCallers` recognizes it. Null for `hold()`. */
-  readonly frame: (() => unknown) | null
+export interface Task extends Candidate {
   /** Aborts the work's signal. Only for `withLease()` and `lead()`, whose work may run until then. */
   readonly interrupt: ((reason: Error) => void) | null
 }
@@ -125,7 +123,7 @@ export class ActiveWork {
           resolve()
         }
       })
-      const waiting = findCallers(draining().flatMap((token) => [...this.tasksOf(token)])).callers
+      const waiting = findCallers(draining().flatMap((token) => [...this.tasksOf(token)]))
       if (waiting.length > 0) for (const token of draining()) this.advance(token, waiting)
     }
     return result

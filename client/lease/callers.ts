@@ -3,46 +3,63 @@
  *
  * `AsyncLocalStorage` cannot do this. A signal handler or timer that the work registers inherits its store, although the
  * work continues beside it, and before Node.js 24 an active store slows every promise in the process. A stack trace costs
- * nothing until it is taken. It ends at a promise that is not native or has several reactions, so it can miss a caller.
+ * nothing until it is taken. It ends at a promise that is not native or has several reactions, so it can miss a caller,
+ * and missing one is safe. test/client/lease/handover.test.ts checks these assumptions about V8.
  */
 
 const FRAME_PREFIX = 'leaseholdWork'
 const FRAMES_MAX = 1_000
 
-export interface Callers<T> {
-  readonly callers: T[]
-  /** The current function runs in an async function that was compiled to a generator, which hides its callers. */
-  readonly hidden: boolean
+export interface Candidate {
+  /** The function that calls and awaits the work. Null if there is none. */
+  readonly frame: (() => unknown) | null
+  /** The application's function, to recognize it if it was compiled to a generator. */
+  readonly source?: object | undefined
 }
 
-/** The candidates whose `frame` is on the stack, or awaits a function that is. */
-export function findCallers<T extends { readonly frame: (() => unknown) | null }>(
-  candidates: readonly T[],
-): Callers<T> {
+/** The candidates whose `frame` is on the stack or awaits a function that is, or whose generator is on the stack. */
+export function findCallers<T extends Candidate>(candidates: readonly T[]): T[] {
   const named = [...new Set(candidates)].filter(({ frame }) => frame !== null)
-  if (named.length === 0) return { callers: [], hidden: false }
+  if (named.length === 0) return []
   // A stack trace identifies a strict function only by its name.
-  for (const [index, { frame }] of named.entries()) rename(frame!, `${FRAME_PREFIX}${index}_`)
-  const stack = captureStack()
+  for (const [index, { frame }] of named.entries()) rename(frame!, `${FRAME_PREFIX}${index}`)
+  const sites = captureStack()
+  const names = new Set(sites.map((site) => site.getFunctionName()))
   for (const { frame } of named) rename(frame!, 'frame')
-  const found = new Set(Array.from(stack.matchAll(/leaseholdWork(\d+)_/g), ([, index]) => Number(index)))
-  // A generator's first step runs under `new Promise`, with its callers still on the stack.
-  const resumedAt = stack.lastIndexOf(' at Generator.next')
-  const hidden = resumedAt >= 0 && !stack.includes('new Promise', resumedAt)
-  return { callers: named.filter((_, index) => found.has(index)), hidden }
+  return named.filter(
+    ({ source }, index) => names.has(`${FRAME_PREFIX}${index}`) || (source !== undefined && isRunning(source, sites)),
+  )
+}
+
+/**
+ * For ES2016, an async function is compiled to a wrapper around a generator, which has no async stack trace. That
+ * generator is running if the outermost one on the stack is at a line and column where `source` makes the same call.
+ */
+function isRunning(source: object, sites: readonly NodeJS.CallSite[]): boolean {
+  const at = sites.findLastIndex((site) => site.getTypeName() === 'Generator' && site.getFunctionName() === 'next')
+  if (at < 2) return false
+  const generator = sites[at - 1]!
+  const callee = sites[at - 2]!.getFunctionName()
+  const text = Function.prototype.toString.call(source)
+  const start = text.search(/function\s*\*/)
+  if (start < 0 || !callee) return false
+  const line = generator.getLineNumber()! - generator.getEnclosingLineNumber()!
+  const column = generator.getColumnNumber()! - (line === 0 ? generator.getEnclosingColumnNumber()! : 1)
+  return text.slice(start).split('\n')[line]?.startsWith(`${callee}(`, column) === true
 }
 
 function rename(frame: () => unknown, value: string): void {
   Object.defineProperty(frame, 'name', { value })
 }
 
-/** Bypasses source maps, which are slow and replace names. If the built-ins are frozen, `Reflect.set` does nothing. */
-function captureStack(): string {
+/** Innermost first. Empty if the built-ins are frozen, in which case `Reflect.set` does nothing. */
+function captureStack(): readonly NodeJS.CallSite[] {
   const { prepareStackTrace, stackTraceLimit } = Error
-  Reflect.set(Error, 'prepareStackTrace', (_: Error, frames: readonly unknown[]) => ['', ...frames].join('\n at '))
+  Reflect.set(Error, 'prepareStackTrace', (_: Error, sites: unknown) => sites)
   Reflect.set(Error, 'stackTraceLimit', FRAMES_MAX)
   try {
-    return String(new Error('callers').stack)
+    const sites: unknown = new Error('callers').stack
+    return Array.isArray(sites) ? sites : []
   } finally {
     Reflect.set(Error, 'prepareStackTrace', prepareStackTrace)
     Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)

@@ -10,6 +10,7 @@ import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
+import { BoundedRenewal } from './bounded-renewal.js'
 import { findCallers } from './callers.js'
 import type { Grant } from './grant.js'
 import type { WorkDeps } from './with-lease.js'
@@ -58,8 +59,9 @@ export function drainForHandover(
       context.runInAsyncScope(() => onEnd(running.length === 0))
     },
   })
+  const hasMainWork = (): boolean => [...activeWork.tasksOf(token)].some(isMainWork)
   const limit = new Alarm(() => {
-    if (drainMs > 0 && [...activeWork.tasksOf(token)].some(isMainWork))
+    if (drainMs > 0 && hasMainWork())
       deps.warn(
         `handover() of ${name} waited ${drainMs} ms for work that is still running, so the next holder may overlap. Stop the work on its signal, or raise drain. If the work itself waits for this handover, call release() or transfer() instead`,
       )
@@ -73,23 +75,18 @@ export function drainForHandover(
     activeWork.advance(token, callingWork(deps, grant))
     if (ended) return
     wheel.set(limit, clocks.monotonicMs() + drainMs)
+    // Work that is an unrecognized caller cannot renew, and the handover must still succeed after `drainMs`.
+    const renewal = hasMainWork() ? new BoundedRenewal(deps, grant, drainMs, () => {}) : null
     const lost = grant.lossSignal()
-    listeners.push(onAbort(lost, onLoss), onAbort(callOptions.signal, end))
+    listeners.push(() => renewal?.stop(), onAbort(lost, onLoss), onAbort(callOptions.signal, end))
     if (callOptions.signal?.aborted) end()
     else if (lost.aborted) onLoss()
   }
 }
 
 /** The work of `withLease()` or `lead()` from which the current function was called. A handover does not wait for it. */
-export function callingWork({ activeWork, warn }: WorkDeps, { info }: Grant): Task[] {
-  const tasks = [...activeWork.tasksOf(info.token)].filter(isMainWork)
-  const { callers, hidden } = findCallers(tasks)
-  if (callers.length > 0 || !hidden) return callers
-  // Waiting would stall every program of this kind that hands over from inside its work.
-  warn(
-    `handover() of ${info.name} does not wait for the work of withLease() or lead(), which may be its caller: async functions that are compiled to generators hide their callers. Compile for ES2017 or later`,
-  )
-  return tasks
+export function callingWork({ activeWork }: WorkDeps, { info }: Grant): Task[] {
+  return findCallers([...activeWork.tasksOf(info.token)].filter(isMainWork))
 }
 
 const isMainWork = ({ interrupt }: Task): boolean => interrupt !== null

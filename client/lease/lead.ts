@@ -143,7 +143,7 @@ export class LeaderLoop {
       if (lease.lost !== null || this.#signal?.aborted || this.#deps.activeWork.isDraining(lease.token)) continue
       let decision: unknown
       try {
-        const options = { signal: this.#signal, renewForMs: this.#renewForMs, interruptible: true }
+        const options = { signal: this.#signal, renewForMs: this.#renewForMs, main: this.#work }
         decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#work(lease, signal))
       } catch (error) {
         return this.#workFailed(lease, error)

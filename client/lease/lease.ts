@@ -245,8 +245,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` as work in flight, like {@link Lease.hold}, and passes it a signal that aborts when the lease ends or `renewFor` has
-   * passed. It does not release the lease. Throws what `hold` or `work` throws.
+   * Runs `work` as work in flight, like {@link Lease.hold}, and passes it a signal that aborts when the lease ends or
+   * `renewFor` has passed. It does not release the lease. Throws what `hold` or `work` throws.
    *
    * @throws {@link LeaseLostError} `LEASE_LOST` with `renewFor`, if the lease was lost before `work` returned.
    * @example

@@ -17,8 +17,8 @@ export interface WorkDeps extends BoundedRenewalDeps {
 export interface WorkOptions {
   readonly signal?: AbortSignal | undefined
   readonly renewForMs: number | null
-  /** A handover aborts the work's signal before it waits for the work. */
-  readonly interruptible?: boolean
+  /** The application's function, for `withLease()` and `lead()`. A handover aborts its signal before it waits for it. */
+  readonly main?: object
 }
 
 /** Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once. */
@@ -30,7 +30,7 @@ export function checkWork(work: unknown, position = 'the third argument after na
 export async function runWork<T>(
   deps: WorkDeps,
   grants: readonly Grant[],
-  { signal: caller, renewForMs, interruptible = false }: WorkOptions,
+  { signal: caller, renewForMs, main }: WorkOptions,
   work: (signal: AbortSignal) => Promise<T> | T,
 ): Promise<T> {
   const stop = new AbortController()
@@ -45,7 +45,8 @@ export async function runWork<T>(
   const frame = async (): Promise<T> => await work(stop.signal)
   const task: Task = {
     frame,
-    interrupt: interruptible ? (reason) => context.runInAsyncScope(() => lose(reason)) : null,
+    source: main,
+    interrupt: main !== undefined ? (reason) => context.runInAsyncScope(() => lose(reason)) : null,
   }
   for (const grant of grants) {
     const ended = () => {

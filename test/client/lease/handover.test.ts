@@ -3,6 +3,7 @@ import { EventEmitter, once } from 'node:events'
 import type { Client, Lease, NotTransferredError } from '@leasehold/client'
 import type { TestCluster, TestTime } from '@leasehold/client/testing'
 import { LIMITS, OP } from '@leasehold/protocol'
+import { transformSync } from 'esbuild'
 import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { error, FakeWorld } from '../support/fake.js'
@@ -24,16 +25,10 @@ async function releaseTime(start: (client: Client, time: TestTime) => Promise<un
   return { atMs: world.got(OP.release)[0]?.atMs, warnings: world.warnings }
 }
 
-/** Runs a generator as TypeScript's output for ES2016 does. */
-function compiled(generator: Generator<unknown>): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const resume = (): void => {
-      const { done, value } = generator.next()
-      if (done) resolve()
-      else Promise.resolve(value).then(resume, reject)
-    }
-    resume()
-  })
+/** Compiles an expression for ES2016, whose async functions become generators. */
+function compile<T>(expression: string, minify = false): T {
+  const { code } = transformSync(`result = ${expression}`, { target: 'es2016', minify })
+  return new Function(`let result\n${code}\nreturn result`)()
 }
 
 t.test('a handover from inside the work does not wait for that work', async (t) => {
@@ -73,14 +68,10 @@ t.test('a handover waits for the work that only registered its caller', async (t
       await once(shutdown, 'now')
       await lease.handover()
     },
-    'compiled listener': (lease, shutdown) =>
-      shutdown.once('now', () =>
-        compiled(
-          (function* () {
-            yield lease.handover()
-          })(),
-        ),
-      ),
+    'compiled listener': compile(`(lease, shutdown) => shutdown.once('now', async () => {
+      await null
+      await lease.handover()
+    })`),
   }
   for (const [form, start] of Object.entries(FORMS)) {
     for (const [name, register] of Object.entries(handlers)) {
@@ -97,18 +88,38 @@ t.test('a handover waits for the work that only registered its caller', async (t
   }
 })
 
-t.test('work that was compiled to a generator can hand over, with a warning', async (t) => {
-  const released = await releaseTime((client, time) =>
-    client.withLease('n', {}, (lease) =>
-      compiled(
-        (function* () {
-          yield sleep(time, 100)
-          yield lease.handover()
-        })(),
-      ),
-    ),
-  )
-  t.match(released, { atMs: 100, warnings: [/Compile for ES2017 or later/] })
+t.test('work that was compiled for ES2016 is told apart from its handlers', async (t) => {
+  const cases: Record<string, [body: string, atMs: number, drained: boolean]> = {
+    'the work': ['await sleep(100); report(await lease.handover()); await sleep(500)', 100, true],
+    'a handler inside it': [
+      `sleep(100).then(async () => { await null; report(await lease.handover()) })
+      await sleep(600)
+      if (lease.token === 0) await lease.handover()`,
+      600,
+      true,
+    ],
+    // Nothing shows who the caller is. The default `drain` is longer than the lease's validity.
+    'a helper that the work awaits': [
+      'await (async () => { await null; report(await lease.handover()) })()',
+      10_000,
+      false,
+    ],
+  }
+  for (const [name, [body, atMs, drained]] of Object.entries(cases)) {
+    for (const minify of [false, true]) {
+      const results: boolean[] = []
+      const create = compile<(...args: unknown[]) => Work>(`(sleep, report) => async (lease) => { ${body} }`, minify)
+      const released = await releaseTime(async (client, time) => {
+        const work = create(
+          (ms: number) => sleep(time, ms),
+          (result: boolean) => results.push(result),
+        )
+        await client.withLease('n', {}, work)
+        await sleep(time, 1)
+      })
+      t.same([released.atMs, results, released.warnings.length], [atMs, [drained], drained ? 0 : 1], name)
+    }
+  }
 })
 
 t.test('a handover from inside waits for other work, and so does the end of the work', async (t) => {
@@ -191,9 +202,11 @@ t.test('a handover warns if it stops waiting', async (t) => {
 claim('a handover does not hide that the lease expired under the work', async (t, cluster) => {
   const expired = cluster.client().withLease('n', { ttl: 300 }, (lease) => {
     cluster.time.after(0, () => lease.handover())
+    cluster.partition()
+    cluster.time.after(298, () => cluster.heal())
     return sleep(cluster.time, 2_000)
   })
-  t.match(await cluster.until(failure(expired)), { code: 'LEASE_LOST', reason: 'expired' })
+  t.match(await cluster.until(failure(expired)), { code: 'LEASE_LOST', reason: 'unreachable' })
 })
 
 t.test('lead() starts no round during a handover but renews, and continues if it is aborted', async (t) => {
