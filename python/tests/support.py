@@ -123,15 +123,12 @@ def shared_member():
 
 
 @functools.cache
-def secure_member():
-    """A member with TLS and authentication, the folder of its certificates, and an administrator's API key."""
+def certificates():
+    """The folder of a CA, the members n1 to n3 and the client `search`, and a context that trusts that CA."""
     if not shutil.which("openssl"):
         raise unittest.SkipTest("needs openssl")
     files = temporary_directory()
-    ca, admin, key_file = files / "ca.crt", "a" * 64, files / "admin.key"
-    key_file.touch(0o600)
-    key_file.write_text(f"{admin}\n")
-    for name in ("ca", "n1", "search"):
+    for name in ("ca", "n1", "n2", "n3", "search"):
         flags = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}"
         flags += f" -keyout {name}.key -out {name}.crt"
         if name != "ca":
@@ -139,7 +136,17 @@ def secure_member():
             flags += f" -addext subjectAltName=DNS:{name},IP:127.0.0.1"
         subprocess.run(["openssl", "req", "-x509", *flags.split()], cwd=files, check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(ca)
+    context.load_verify_locations(files / "ca.crt")
+    return files, context
+
+
+@functools.cache
+def secure_member():
+    """A member with TLS and authentication, the folder of its certificates, and an administrator's API key."""
+    files, context = certificates()
+    ca, admin, key_file = files / "ca.crt", "a" * 64, files / "admin.key"
+    key_file.touch(0o600)
+    key_file.write_text(f"{admin}\n")
     tls = ["--tls-cert", files / "n1.crt", "--tls-key", files / "n1.key", "--tls-ca", ca]
     member = Member(*tls, "--access-init-file", key_file, context=context).ready()
     member.headers = {"authorization": f"Bearer {admin}"}

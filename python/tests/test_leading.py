@@ -159,6 +159,19 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
                     await (task := asyncio.create_task(lead()))
                 self.assertEqual((len(self.tokens), await self.client.get(self.name)), (1, None))
 
+    async def test_a_callback_that_cancels_the_task_which_awaits_it_ends_it(self):
+        async def work(lease):
+            lease.on_lost(lambda _: task.cancel())
+            await self.lose()
+
+        async def main():
+            await asyncio.create_task(self.lead(work))
+
+        error = asyncio.CancelledError if COUNTS_CANCELLATIONS else LeaseLostError
+        with self.assertLogs("leasehold"), self.assertRaises(error):
+            await (task := asyncio.create_task(main()))
+        self.assertEqual((len(self.tokens), await self.client.get(self.name)), (1, None))
+
     async def test_the_loss_of_a_lease_around_it_ends_it(self):
         async def work(_):
             self.advance(100)

@@ -166,6 +166,18 @@ class SequenceTest(Case):
         self.assertEqual(tokens, sorted(set(tokens)))
         self.assertGreaterEqual(client._transport.sequences.idle[-1][1], 5)
 
+    def test_behind_a_proxy_that_removes_the_header_nothing_is_executed_without_an_identity(self):
+        def lose_each_first_grant(request):
+            reply = forward(self.member, re.sub(rb"Leasehold-Sequence: \S+\r\n", b"", request))
+            return None if b"Leasehold-Attempt: 1\r" in request and b'"ttlMs"' in reply else reply
+
+        self.proxy.handle = lose_each_first_grant
+        with self.assertLogs("leasehold") as logs:
+            for wait in (0, 0, 60):
+                self.lock(wait=wait)
+        self.assertEqual(numbers(self.proxy), ["key", "key", 1, *["key"] * 4])
+        self.assertRegex("".join(logs.output), "a proxy removes the Leasehold-Sequence header")
+
     def test_a_refused_sequence_is_replaced_by_a_key(self):
         for refusal in (
             problem(409, "UPGRADE_PENDING", detail="Leasehold-Sequence: needs format 6"),

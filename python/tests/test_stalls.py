@@ -106,6 +106,17 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
         await renewal
         self.assertTrue(await lease.release())
 
+    async def test_the_loop_itself_renews_if_threads_are_starved_but_only_within_renew_for(self):
+        client = self.connect_async(self.member.url)
+        client._transport.lanes.renewers.submit = lambda _: True  # The thread never gets the GIL.
+        async with client.lease(self.name, ttl=1000, renew_for=1500) as lease:
+            for renewed in (True, True, False):
+                with _runtime.lock():
+                    self.skip(600)
+                    lease._grant.watch._tick()
+                await asyncio.sleep(0)
+                self.assertEqual(lease.remaining > 700, renewed)
+
     async def test_ensure_between_blocking_steps_renews_and_lets_other_tasks_run(self):
         turns = []
         async with self.connect_async(self.member.url).lease(self.name, ttl=1000) as lease:

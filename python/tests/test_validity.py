@@ -9,7 +9,7 @@ from unittest import mock
 from support import GRANT, ROOT, Case
 
 from leasehold import LeaseholdError, _clock, _transport
-from leasehold._failures import NetworkError
+from leasehold._failures import DeadlineError, NetworkError
 
 VALIDITY, RETRIES = (
     json.loads((ROOT / f"protocol/vectors/{name}.json").read_text()) for name in ("validity", "retries")
@@ -95,6 +95,22 @@ class SimulatedTest(Case):
                 client.acquire("a", wait=5)
                 if code != "OUTCOME_UNKNOWN":  # It may go either way.
                     self.assertEqual(b"Host: b.invalid" in self.sent[1], action == "failover")
+
+    def test_a_slow_handshake_is_abandoned_only_once_and_a_fast_one_restores_the_timeout(self):
+        async def slow_open(runtime, _endpoint, _context, _name, deadline):
+            allowed.append(round(deadline - runtime.now(), 3))
+            await runtime.sleep(min(handshake, allowed[-1]))
+            if handshake > allowed[-1]:
+                raise DeadlineError
+            return mock.Mock(exchange=self.exchange, reusable=lambda: False)
+
+        client, allowed = self.connect([f"http://{name}.invalid" for name in "abcde"], timeout=5), []
+        with mock.patch("leasehold._http.Connection.open", slow_open):
+            for seconds in (1.5, 1.5, 0.001, 0.001):
+                handshake = seconds
+                self.grant("acquire")
+                client.acquire("a")
+        self.assertEqual(allowed, [1, 2, 3, 3, 1])
 
     def test_a_wall_clock_step_shortens_a_lease_but_never_extends_it(self):
         lease = self.acquire()

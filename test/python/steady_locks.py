@@ -21,7 +21,7 @@ def work(worker: int) -> None:
             with client.lease(f"billing/{os.getpid()}/{worker}/{locks[worker]}", ttl=60, wait=worker % 2 * 30):
                 pass
             locks[worker] += 1
-        except Exception as error:  # noqa: BLE001
+        except Exception as error:
             errors.append(repr(error))
 
 

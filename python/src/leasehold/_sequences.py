@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
+from ._config import log
 from ._runtime import lock
 from .errors import LeaseholdError
 
@@ -36,6 +37,8 @@ class Sequences:
         """Whether the last response to an acquire announced the format that has sequences."""
         self.cluster_id: str | None = None
         """The cluster that sent it, if known."""
+        self.filtered = False
+        """Whether a proxy removes the header."""
         self.idle: deque[tuple[str, int, float]] = deque()
         """Each ID, its next number, and the `time.time()` of its last use. The most recent is last."""
 
@@ -68,12 +71,15 @@ class RequestId:
         """`cluster_id` is the cluster that the client is bound to, if it has learned one."""
         self._sequences, self._sequence = sequences, None
         self._assumed_cluster: str | None = None
+        self._announced = False
         with lock():
-            if not sequences.supported or cluster_id not in (None, sequences.cluster_id):
+            if not sequences.supported or sequences.filtered or cluster_id not in (None, sequences.cluster_id):
                 self.headers = {"Idempotency-Key": uuid.uuid4().hex}
                 return
             self._sequence = name, number = sequences.take()
-            self.headers = {"Leasehold-Sequence": f"{name}:{number}:{number}"}
+            # A member rejects a poll that has no identity. So if the member is old, or a proxy removes the sequence,
+            # not even an acquire without a wait is executed twice.
+            self.headers = {"Leasehold-Sequence": f"{name}:{number}:{number}", "Leasehold-Poll-Ms": "30000"}
             if cluster_id is None and sequences.cluster_id is not None:
                 # Another client saw the format, and the endpoints may have changed hands since.
                 self._assumed_cluster = self.headers["Leasehold-Cluster-Id"] = sequences.cluster_id
@@ -83,18 +89,21 @@ class RequestId:
         if reply.status not in (401, 403):
             announced = reply.headers.get("leasehold-format", "")[:9]
             with lock():
-                self._sequences.supported = announced.isdecimal() and int(announced) >= _FORMAT_MIN
+                self._announced = self._sequences.supported = announced.isdecimal() and int(announced) >= _FORMAT_MIN
                 self._sequences.cluster_id = cluster_id or self._assumed_cluster
 
     def was_refused(self, error: BaseException) -> bool:
-        """Whether the cluster is not the one that announced the format. If so, the next request will have a key."""
+        """Whether the cluster did not accept the sequence. If so, the next request will have a key."""
         if not isinstance(error, LeaseholdError) or "Leasehold-Sequence" not in self.headers:
             return False
+        unseen = error.code == "INVALID_ARGUMENT" and "Leasehold-Poll-Ms" in str(error)
+        if unseen and self._announced and not self._sequences.filtered:
+            self._sequences.filtered = True
+            log.warning("a proxy removes the Leasehold-Sequence header; forward it, or the rate of locks is limited")
         refused = (
-            (error.code == "WRONG_CLUSTER" and self._assumed_cluster is not None)
+            unseen
+            or (error.code == "WRONG_CLUSTER" and self._assumed_cluster is not None)
             or (error.code == "UPGRADE_PENDING" and "Leasehold-Sequence" in str(error))
-            # A member up to 0.4.0 ignores the header, and rejects a poll without a key.
-            or (error.code == "INVALID_ARGUMENT" and not self._sequences.supported)
         )
         if refused:
             self._sequences.supported = False

@@ -13,6 +13,7 @@ import contextvars
 import functools
 import sys
 import types
+import weakref
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -58,6 +59,7 @@ class Term:
         self._signal: LeaseLostError | None = None  # What the last of those was called with.
         self._cancels_before = self._cancels()  # The task's cancellation requests when the round began.
         self._cancels_by_callbacks = 0
+        self._older_tasks = weakref.WeakSet(asyncio.all_tasks() - {self.task} if self.task else ())
 
     def on_lost(self, grant: Grant, function: LossCallback, start: Start) -> Callable[[], None]:
         callback = _Callback(grant, function, contextvars.copy_context())
@@ -100,15 +102,18 @@ class Term:
             if not self._take(callback) or self._called.setdefault(callback.identity(), callback) is not callback:
                 return
         before, self._signal = self._cancels(), signal
+        older = [(task, _cancels_of(task)) for task in self._older_tasks]
         try:
             callback.context.run(callback.function, signal)
         finally:
-            self._cancels_by_callbacks += self._cancels() - before
+            # A task from before the term may be awaiting `lead()`. Canceling that one must not be undone.
+            if all(_cancels_of(task) == count for task, count in older):
+                self._cancels_by_callbacks += self._cancels() - before
+            elif self._cancels() > before:
+                log.warning("leading %s: on_lost canceled lead() along with other tasks: %s", self._grant.name, signal)
 
     def _cancels(self) -> int:
-        if sys.version_info >= (3, 11) and self.task:
-            return self.task.cancelling()
-        return 0
+        return _cancels_of(self.task)
 
     def begin_round(self) -> None:
         self._withdraw_cancels()  # If a callback canceled the last round, the work has handled that.
@@ -184,6 +189,12 @@ class Term:
         self._withdraw_cancels()
         if self._signal is None or self._cancels() > self._cancels_before:
             raise cancellation
+
+
+def _cancels_of(task: asyncio.Task[Any] | None) -> int:
+    if sys.version_info >= (3, 11) and task:
+        return task.cancelling()
+    return 0
 
 
 def _identity(callback: object) -> Hashable:

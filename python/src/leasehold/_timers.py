@@ -31,10 +31,10 @@ class Workers:
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._queue: deque[Callable[[], None]] = deque()
+        self._queue: deque[Callable[[], object]] = deque()
         self._threads: set[object] = set()
 
-    def submit(self, function: Callable[[], None]) -> bool:
+    def submit(self, function: Callable[[], object]) -> bool:
         """Returns False if no thread runs and none can be started."""
         with lock():
             self._start()

@@ -32,6 +32,7 @@ _WARNING_INTERVAL = 60.0
 CLEANUP_TIMEOUT = 2.0
 _PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
 _PATIENCE_MAX = 10.0
+_CONNECT_PATIENCE_MAX = 3.0
 _IDLE_CONNECTIONS_MAX = 64
 _UNANSWERED_MAX = 3
 _ATTEMPT_MAX = 65535
@@ -171,6 +172,7 @@ class _ProcessState:
         self.budget = 10.0
         self.last_retry = -math.inf
         self.write_patience = 0.0  # The least patience of a logged call. It follows how long the last one took.
+        self.connect_patience = 0.0  # The same for a connection with its TLS handshake.
 
 
 class Transport:
@@ -192,6 +194,8 @@ class Transport:
         # Sequences are scoped to the principal, which is the name unless there is a credential.
         self._identity = frozenset(endpoint.url for endpoint in endpoints), None if secrets.authenticates else name
         self._closed = False
+        self.block_again_at = -math.inf
+        """The earliest `time.monotonic()` for a renewal that blocks the event loop. See `Watch`."""
         self.counted: dict[tuple[str, ...], bool] = {}
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
 
@@ -299,7 +303,7 @@ class Transport:
             await sending.runtime.wait(sending.caller, left)
 
     async def _retry(self, sending: _Sending, cleanup: bool) -> Reply:
-        state, call, started = self._state, sending.call, time.monotonic()
+        state, call, started = self._state, sending.call, sending.runtime.now()
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = 0
         refusal: LeaseholdError | None = None
@@ -356,7 +360,7 @@ class Transport:
             free = delay == 0 or call.persistent or sending.timed_out
             if sending.runtime.now() + delay >= sending.deadline or not (free or self._spend()):
                 raise error
-            if sending.wait is not None and time.monotonic() - started >= min(self.timeout, _WARNING_INTERVAL):
+            if sending.wait is not None and sending.runtime.now() - started >= min(self.timeout, _WARNING_INTERVAL):
                 self._warn_of_outage(call, error)
             if delay > 0:  # On a busy event loop, even a sleep of no time is slow.
                 await sending.runtime.sleep(delay)
@@ -489,8 +493,16 @@ class Transport:
                     connection.runtime = runtime
                     return connection
                 connection.close()
-        until = min(sending.deadline, runtime.now() + patience)
-        sending.connection = await Connection.open(runtime, endpoint, self._secrets.context, self._server_name, until)
+        state, started = self._state, runtime.now()
+        until = min(sending.deadline, started + max(patience, state.connect_patience))
+        try:
+            context = self._secrets.context
+            sending.connection = await Connection.open(runtime, endpoint, context, self._server_name, until)
+        except DeadlineError:
+            # Handshakes may be slow at every member. Trying each for as long would use up the timeout.
+            state.connect_patience = min(_CONNECT_PATIENCE_MAX, max(state.connect_patience, 2 * (until - started)))
+            raise
+        state.connect_patience = min(_CONNECT_PATIENCE_MAX, 2 * (runtime.now() - started))
         return sending.connection
 
     def _keep_for_late_response(self, sending: _Sending, one: _Unanswered) -> None:

@@ -1,6 +1,6 @@
 """What happens to a lease in the background: `renew_for`, the loss signal, and the warning of an expiry.
 
-Invariants: only `renew_for` extends a lease, apart from one backup for each renewal that the work has asked for. It
+Invariants: only `renew_for` extends a lease, apart from the backups of a renewal that the work awaits. It
 sends nothing after its limit, so hung work loses the lease at most one TTL later. Nothing here releases a lease. Each
 listener is called at most once.
 """
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from ._config import Duration, check_seconds, log
 from ._runtime import call_on_loop, lock, run
-from ._stalls import StallLog
+from ._stalls import STALL_MIN, StallLog
 from ._timers import timers
 from ._transport import jitter
 from .errors import LeaseholdError, LeaseLostError
@@ -32,6 +32,8 @@ _CHECKS_PER_SECOND = 50
 # Fractions of the TTL.
 _PING_INTERVAL, _PING_INTERVAL_IN_RENEWAL = 1 / 4, 1 / 50
 _STALL_TO_REPORT = 1 / 10
+_STARVED = 1 / 100  # A timer that is this late shows that threads do not get the GIL.
+_BLOCK_MAX = 1 / 10  # How long a renewal may then block the event loop, up to 1 s.
 
 
 def check_renew_for(duration: Duration) -> float:
@@ -76,6 +78,7 @@ class Watch:
         self.stalls = StallLog()
         self._tick_at = math.inf  # When the timer is due.
         self._pinged_at = math.inf  # When the event loop was asked for a sign of life, until it gives one.
+        self._starved_at = -math.inf
 
     def start_work(self, work: Work) -> None:
         with lock():
@@ -149,15 +152,36 @@ class Watch:
         """Checks whether the event loop is blocked, and then updates."""
         grant = self._grant
         with lock():
+            if (now := time.monotonic()) - self._tick_at > max(STALL_MIN, _STARVED * grant.ttl):
+                self._starved_at = now
             if self._pinged_at < math.inf:
                 self._start_backups()
             elif grant.loop is not None and grant.loop.is_running() and self._needs_loop():
-                self._pinged_at = time.monotonic()
-                call_on_loop(grant.loop, self._answer_ping)
+                self._pinged_at = now
+                call_on_loop(grant.loop, self._on_ping)
         self.update()
 
     def _needs_loop(self) -> bool:
-        return self._grant.loop is not None and (bool(self._backups) or self._latest.renew_for is None)
+        return self._grant.loop is not None and (self._latest.renew_for is None or self._is_urgent())
+
+    def _is_starved(self) -> bool:
+        return time.monotonic() - self._starved_at < self._grant.ttl
+
+    def _is_urgent(self) -> bool:
+        """Whether a renewal may depend on the event loop."""
+        return bool(self._backups) or (self._is_starved() and self._limit() > 0)
+
+    def _on_ping(self) -> None:
+        """While the loop's steps hold the GIL, each system call of a thread waits for a step. So the loop renews."""
+        grant, transport = self._grant, self._grant.transport
+        with lock():
+            self._answer_ping()
+            backups = [backup for backup in self._backups if not backup.renewed]
+            timeout = min(1.0, _BLOCK_MAX * grant.ttl, math.inf if backups else self._limit())
+            due = timeout > 0 and self._is_starved() and 0 < grant.remaining() < grant.ttl / 2
+        if due and (started := time.monotonic()) >= transport.block_again_at and not self._back_up(backups, timeout):
+            # In an outage, any number of leases block the loop for at most a third of the time.
+            transport.block_again_at = started + 3 * (time.monotonic() - started)
 
     def _answer_ping(self) -> None:
         with lock():
@@ -165,19 +189,20 @@ class Watch:
             self._pinged_at = math.inf
 
     def _start_backups(self) -> None:
-        due = [backup for backup in self._backups if not backup.started]
+        due = [backup for backup in self._backups if not backup.started and not backup.renewed]
         if due and self._grant.transport.lanes.renewers.submit(lambda: self._back_up(due)):
             for backup in due:
                 backup.started = True
 
-    def _back_up(self, backups: list[Backup]) -> None:
+    def _back_up(self, backups: list[Backup], timeout: float = math.inf) -> bool:
         try:
-            run(self._grant.renew(background=True))
+            run(self._grant.renew(timeout, background=True))
         except LeaseholdError as error:
             log.debug("renewing %s failed: %s", self._grant.name, error)
-        else:
-            for backup in backups:
-                backup.renewed = True
+            return False
+        for backup in backups:
+            backup.renewed = True
+        return True
 
     def update(self) -> None:
         """Acts on the grant's current state. The timer calls it, and so does whatever ends the grant."""
@@ -227,7 +252,7 @@ class Watch:
             due = max(left - _RENEW_AT * ttl, self._renew_at - time.monotonic())
             delay = min(left, due, self._limit())
         if self._needs_loop():
-            delay = min(delay, ttl * (_PING_INTERVAL_IN_RENEWAL if self._backups else _PING_INTERVAL))
+            delay = min(delay, ttl * (_PING_INTERVAL_IN_RENEWAL if self._is_urgent() else _PING_INTERVAL))
         self._tick_at = timers().schedule(self._tick, max(0.001, delay))
 
     def _renew(self) -> None:
