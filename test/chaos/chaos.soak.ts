@@ -12,10 +12,14 @@ async function runChaos(t: Test, flags: readonly string[]): Promise<void> {
   t.notMatch(allowances, /\b0\b/, 'allowances admitted and denied takes, and their windows turned')
 }
 
-t.test('chaos on Raft: no acknowledged write is lost, and every history is linearizable', (t) =>
+t.test('chaos on Raft: safety holds under every fault, and progress while the cluster is healthy', (t) =>
   runChaos(t, ['--trouble', '2']),
 )
 
 t.test('chaos on etcd: the same holds while members and etcd nodes fail', { skip }, (t) =>
   runChaos(t, ['--engine', 'etcd', '--only', 'mixed faults']),
+)
+
+t.test('chaos on etcd: applications make progress while the cluster is healthy', { skip }, (t) =>
+  runChaos(t, ['--engine', 'etcd', '--only', 'healthy', '--trouble', '2']),
 )

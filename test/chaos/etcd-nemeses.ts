@@ -2,6 +2,7 @@
 import { rm } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdNode } from '#bench/system/etcd-cluster.js'
+import { APPLICATION_FAULTS } from './applications/faults.js'
 import type { ChaosCluster } from './cluster.js'
 import type { ChaosEtcd } from './etcd.js'
 import { fillLogUntilTrimmed } from './fill-log.js'
@@ -148,6 +149,7 @@ export const ETCD_NEMESES: readonly Nemesis[] = [
     name: MIXED,
     requires: [],
     injectionsMin: singleFaults.length,
+    alongside: APPLICATION_FAULTS,
     inject(cluster, random, _pauseMsMax, turn) {
       const possible = possibleIn(cluster, singleFaults)
       return possible[turn % possible.length]!.inject(cluster, random, SHORT_PAUSE_MS_MAX, turn)

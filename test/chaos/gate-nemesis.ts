@@ -1,9 +1,12 @@
 /** The faults of `npm run chaos -- --gate`: one or two of each family, each injected once into the same cluster. */
+import { APPLICATION_FAULTS } from './applications/faults.js'
 import type { ChaosEngine } from './cluster.js'
 import { ETCD_NEMESES } from './etcd-nemeses.js'
 import { MIXED, NEMESES, type Nemesis } from './nemeses.js'
 
 const PAUSE_MS_MAX = 4_000
+/** Short, because most faults of the applications last for about a TTL. */
+const TTL_MS = 1_500
 const COMMON = ['kill -9 the leader', 'pause the leader', 'isolate the leader', 'kill -9 all members']
 
 function named(nemeses: readonly Nemesis[], names: readonly string[]): Nemesis[] {
@@ -24,11 +27,13 @@ export const GATE_FAULTS: Readonly<Record<ChaosEngine, readonly Nemesis[]>> = {
   etcd: named(ETCD_NEMESES, [...COMMON, 'cut the leader off from etcd', 'kill -9 a majority of etcd']),
 }
 
-/** A nemesis that injects each of `faults` in turn. */
+/** A nemesis that injects each of `faults` in turn, and meanwhile each fault of the applications. */
 export const inTurn = (faults: readonly Nemesis[]): Nemesis => ({
   name: MIXED,
   requires: [],
-  injectionsMin: faults.length,
+  injectionsMin: Math.max(faults.length, APPLICATION_FAULTS.length),
+  alongside: APPLICATION_FAULTS,
+  ttlMs: TTL_MS,
   inject: (cluster, random, _pauseMsMax, turn) =>
     faults[turn % faults.length]!.inject(cluster, random, PAUSE_MS_MAX, turn),
 })

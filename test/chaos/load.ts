@@ -1,6 +1,10 @@
 /**
  * The load generator of a chaos run, in its own process: `node load.js CONFIG`, where CONFIG is JSON. It prints its
  * progress as a JSON line four times a second. On SIGTERM it writes the history to the configured file and exits.
+ *
+ * It complements the applications (applications/), and no fault stops it, so its history is complete. Its lease clients
+ * are stand-ins: the linearizability checker needs every request and reply, but the shipped client hides offers, claims
+ * and cancellations. They also misbehave: they abandon leases, renew expired ones, and drop their connections.
  */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -8,48 +12,43 @@ import { createClient } from '@leasehold/client'
 import { Recorder } from '../kill/recorder.js'
 import { StoppedError } from '../kill/workload.js'
 import { seededDraw } from '../support/random.js'
-import { ALLOWANCE_QUOTAS, type AllowanceHistory } from './allowance-history.js'
+import type { AllowanceHistory } from './allowance-history.js'
 import { AllowanceWorkload } from './allowance-workload.js'
+import { nowMs } from './applications/journal.js'
 import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosRead, PREFIX, REGISTER_TTL_MS } from './history.js'
-import { findUnusedQuotas, type Take } from './quota-checker.js'
-import { QuotaWorkload, retry } from './quota-workload.js'
 import { ChaosWorker, runContender, runLeaseWorker, runRegisterWorker, runSlotContender } from './workloads.js'
 
 export interface LoadConfig {
   readonly urls: readonly string[]
   readonly seed: number
   readonly file: string
-  /** How far the scenario's true time is ahead of the machine's clock. */
-  readonly shiftMs: number
+  /** The scenario's true Unix time at which the monotonic clock was 0. */
+  readonly epochMs: number
 }
 
 /** One line of progress output. */
 export interface LoadProgress {
   /** The number of acknowledged writes of each client. */
   readonly acknowledged: readonly number[]
-  /** Whether every quota has admitted something. */
-  readonly quotasInUse: boolean
+  /** Whether an allowance has admitted something. */
+  readonly allowancesInUse: boolean
 }
 
 export interface LoadFile extends ChaosHistory {
-  readonly takes: readonly Take[]
-  /** Quota requests to a member whose outcome is unknown. */
-  readonly undecided: number
-  readonly denied: number
   readonly allowances: AllowanceHistory
   /** Errors of workers that stopped before the end of the run. Each one is a violation. */
   readonly workerErrors: readonly string[]
 }
 
-const CLIENTS = 6
+const CLIENTS = 4
 const PROGRESS_INTERVAL_MS = 250
 const SHARED_NAMES = 3
 const REGISTERS = 3
 const CONTENDED_NAMES = 2
-export const LEASE_TTL_MS = 1_000
-/** TTLs of uncontended leases. The short ones expire during an outage. */
-export const UNCONTENDED_TTL_MS = { short: 500, long: 20_000 } as const
+const LEASE_TTL_MS = 1_000
+/** For other tests that use these checkers, and whose leases should not expire. */
+const LONG_TTL_MS = 20_000
 const CONTENDED_TTL_MS = 1_500
 const ALLOWANCE_ROUND_MS = 200
 const FINAL_REPORT_MS_MAX = 60_000
@@ -60,8 +59,7 @@ const ALLOWANCE_TIMEOUTS_MS = [1_500, 5_000, 10_000]
 export function ttlMsOf(name: string): number {
   if (name.startsWith(PREFIX.register)) return REGISTER_TTL_MS
   if (name.startsWith(PREFIX.contended)) return CONTENDED_TTL_MS
-  if (name.includes('/shared-')) return LEASE_TTL_MS
-  return name.includes('/short-') ? UNCONTENDED_TTL_MS.short : UNCONTENDED_TTL_MS.long
+  return name.includes('/shared-') ? LEASE_TTL_MS : LONG_TTL_MS
 }
 
 function run(config: LoadConfig): void {
@@ -74,41 +72,32 @@ function run(config: LoadConfig): void {
     const ownRandom = seededDraw(Math.floor(random() * 2 ** 31))
     return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: ownRandom })
   })
-  const quotaWorkload = new QuotaWorkload(urls)
-  const allowances = startAllowances(config)
+  const allowances = createAllowanceWorkload(config)
   const workers = [
-    allowances.done,
+    allowances.run(),
     ...clients.flatMap((client, i) => startWorkers(client, recorders[i]!, reads, random)),
-    ...quotaWorkload.start(),
   ]
   for (const worker of workers) {
     worker.catch((error: unknown) => {
       if (!(error instanceof StoppedError)) workerErrors.push(String(error))
     })
   }
-  let quotasInUse = false
   const progressTimer = setInterval(() => {
-    quotasInUse ||=
-      findUnusedQuotas(quotaWorkload.takes).length === 0 &&
-      allowances.workload.takes.some(({ outcome }) => outcome === 'admitted')
-    const progress: LoadProgress = { acknowledged: recorders.map(({ acknowledged }) => acknowledged), quotasInUse }
+    const allowancesInUse = allowances.takes.some(({ outcome }) => outcome === 'admitted')
+    const progress: LoadProgress = { acknowledged: recorders.map(({ acknowledged }) => acknowledged), allowancesInUse }
     process.stdout.write(`${JSON.stringify(progress)}\n`)
   }, PROGRESS_INTERVAL_MS)
   process.once('SIGTERM', async () => {
     clearInterval(progressTimer)
-    allowances.workload.stop()
+    allowances.stop()
     const untilMs = performance.now() + FINAL_REPORT_MS_MAX
-    while (!(await allowances.workload.readAllReports(false)) && performance.now() < untilMs) await sleep(100)
+    while (!(await allowances.readAllReports(false)) && performance.now() < untilMs) await sleep(100)
     if (performance.now() >= untilMs) workerErrors.push('the final usage could not be read')
     const requests = recorders.flatMap((recorder) => recorder.requests)
-    const { takes, unknown, denied } = quotaWorkload
     const all: LoadFile = {
       requests,
       reads,
-      takes,
-      undecided: unknown,
-      denied,
-      allowances: { takes: allowances.workload.takes, reports: allowances.workload.reports },
+      allowances: { takes: allowances.takes, reports: allowances.reports },
       workerErrors: [...workerErrors],
     }
     writeFileSync(file, JSON.stringify(all))
@@ -117,7 +106,7 @@ function run(config: LoadConfig): void {
   })
 }
 
-function startAllowances({ urls, seed, shiftMs }: LoadConfig): { workload: AllowanceWorkload; done: Promise<unknown> } {
+function createAllowanceWorkload({ urls, seed, epochMs }: LoadConfig): AllowanceWorkload {
   const clients = ALLOWANCE_TIMEOUTS_MS.map((timeout, i) =>
     createClient({
       endpoints: urls.map((_url, k) => urls[(i + k) % urls.length]!),
@@ -126,13 +115,8 @@ function startAllowances({ urls, seed, shiftMs }: LoadConfig): { workload: Allow
       preferLeader: i % 2 === 0,
     }),
   )
-  const nowMs = () => performance.timeOrigin + performance.now() + shiftMs
   const random = seededDraw(seed + 1)
-  const workload = new AllowanceWorkload({ clients, roundMs: ALLOWANCE_ROUND_MS, random, nowMs, sleep })
-  const created = Object.entries(ALLOWANCE_QUOTAS).map(([name, quota]) =>
-    retry(() => clients[0]!.setQuota(name, { ...quota, perKey: true })),
-  )
-  return { workload, done: Promise.all(created).then(() => workload.run()) }
+  return new AllowanceWorkload({ clients, roundMs: ALLOWANCE_ROUND_MS, random, nowMs: () => epochMs + nowMs(), sleep })
 }
 
 function startWorkers(
@@ -146,10 +130,6 @@ function startWorkers(
     return new ChaosWorker({ client, recorder, reads, random: ownRandom, holder, ttlMs: ttlMsOf(name) })
   }
   const all: Promise<never>[] = []
-  for (const kind of ['short', 'long']) {
-    const name = `${PREFIX.lease}${client.name}/${kind}-0`
-    all.push(runLeaseWorker(createWorker(`${client.name}/${kind}`, name), name))
-  }
   for (let n = 0; n < SHARED_NAMES; n++) {
     const name = `${PREFIX.lease}all/shared-${n}`
     all.push(runLeaseWorker(createWorker(`${client.name}/shared-${n}`, name), name))

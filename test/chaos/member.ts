@@ -81,7 +81,7 @@ export class ChaosMember {
   async ready(): Promise<void> {
     const endMs = performance.now() + READY_MS_MAX
     while (performance.now() < endMs && this.alive) {
-      if ((await this.#get('/readyz'))?.ok) return
+      if ((await this.#get('/readyz', WRITE_TIMEOUT_MS))?.ok) return
       await sleep(30)
     }
     throw new Error(`${this.name} did not become ready: ${this.#output.slice(-2_000)}`)
@@ -139,8 +139,8 @@ export class ChaosMember {
     return `${view}\n${this.#output.slice(-3_000)}`
   }
 
-  #get(path: string): Promise<Response | null> {
-    return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(HTTP_TIMEOUT_MS) }).catch(() => null)
+  #get(path: string, timeoutMs = HTTP_TIMEOUT_MS): Promise<Response | null> {
+    return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(timeoutMs) }).catch(() => null)
   }
 
   #send(method: string, path: string, body: object, timeoutMs = WRITE_TIMEOUT_MS): Promise<Response | null> {

@@ -3,6 +3,7 @@
  * up, and `ChaosCluster.heal` then undoes whatever is left.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { APPLICATION_FAULTS, type ApplicationFault } from './applications/faults.js'
 import type { ChaosCluster } from './cluster.js'
 import type { ChaosMember } from './member.js'
 import { injectSyncFault } from './strace.js'
@@ -19,6 +20,12 @@ export interface Nemesis {
   readonly alternates?: boolean
   /** The minimum number of injections in a scenario, even if they take longer than its time. Defaults to 1. */
   readonly injectionsMin?: number
+  /** Set if the cluster counts as healthy meanwhile, so that the applications must make progress. */
+  readonly healthy?: boolean
+  /** With each injection, the next of these is injected into the applications. */
+  readonly alongside?: readonly ApplicationFault[]
+  /** The TTL of the applications' leases, if not the default. */
+  readonly ttlMs?: number
   /** Injects the fault once. `turn` increases by one with each call. */
   inject(cluster: ChaosCluster, random: () => number, pauseMsMax: number, turn: number): Promise<InjectedFault>
 }
@@ -26,6 +33,8 @@ export interface Nemesis {
 export interface InjectedFault {
   readonly kind: string
   readonly target: FaultTarget
+  /** The name of the applications' fault that ran meanwhile. */
+  readonly alongside?: string
 }
 
 export const pick = <T>(random: () => number, items: readonly T[]): T => items[Math.floor(random() * items.length)]!
@@ -217,6 +226,7 @@ export const NEMESES: readonly Nemesis[] = [
   {
     name: MIXED,
     requires: ['three members'],
+    alongside: APPLICATION_FAULTS,
     inject(cluster, random, pauseMsMax, turn) {
       const possible = [...kills, ...pauses, ...(cluster.network === null ? [] : partitions)]
       return pick(random, possible).inject(cluster, random, Math.min(pauseMsMax, 2_000), turn)

@@ -1,7 +1,7 @@
 /**
  * Checks that no quota admitted more than burst + rate × t in any window of length t. Takes from a child also count
- * toward its parent. A client's local decision has an exact time. A member decides somewhere between the request and
- * its reply, so that take counts only if the whole interval is inside the window. Takes without a reply do not count.
+ * toward its parent. A take is decided somewhere between its call and its result, so it counts only if that whole
+ * interval is inside the window. Takes without a result do not count.
  */
 import type { Bandwidth } from '@leasehold/protocol'
 
@@ -11,30 +11,46 @@ export interface ChaosQuota extends Bandwidth {
 }
 
 const PARENT = 'chaos/parent'
+export const SLOW_QUOTA = 'chaos/slow'
 /** A fast quota, a slow one, and a parent with two children. */
 export const QUOTAS: readonly ChaosQuota[] = [
   { name: 'chaos/fast', tokens: 200, perMs: 1_000, burst: 100, parent: null },
-  { name: 'chaos/slow', tokens: 60, perMs: 60_000, burst: 10, parent: null },
+  { name: SLOW_QUOTA, tokens: 60, perMs: 60_000, burst: 10, parent: null },
   { name: PARENT, tokens: 100, perMs: 1_000, burst: 50, parent: null },
   { name: `${PARENT}/a`, tokens: 100, perMs: 1_000, burst: 50, parent: PARENT },
   { name: `${PARENT}/b`, tokens: 80, perMs: 1_000, burst: 20, parent: PARENT },
 ]
 /** The quotas that the workload takes from. */
 export const LEAF_QUOTAS: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
+/** All its takes are for one key. */
+export const PER_KEY_QUOTA: ChaosQuota = { name: 'chaos/per-key', tokens: 40, perMs: 1_000, burst: 10, parent: null }
+/** The documented tolerances of a per-key rate. A take may be charged 500 ms and a network delay before its call. */
+const PER_KEY_TOLERANCE = { tokens: 0.05, earlyMs: 1_000 }
 
-/** One admission. `quota` indexes `LEAF_QUOTAS`. The two times are equal if a client decided locally. */
+/** One admission. `quota` indexes `LEAF_QUOTAS`. */
 export type Take = readonly [quota: number, tokens: number, fromMs: number, untilMs: number]
 
 /** Returns one violation for each overdrawn quota, describing its worst window. */
 export function checkTakes(takes: readonly Take[]): string[] {
   return QUOTAS.flatMap((quota) => {
     const own = takes.filter(([at]) => LEAF_QUOTAS[at]!.name === quota.name || LEAF_QUOTAS[at]!.parent === quota.name)
-    const worst = worstWindow(quota, own)
-    if (worst === null) return []
-    const { tokens, admitted, fromMs, untilMs } = worst
-    const ms = Math.round(untilMs - fromMs)
-    return [`quota ${quota.name}: ${admitted} admitted within ${ms} ms, ${tokens.toFixed(2)} above the bound`]
+    return checkBound(quota, own)
   })
+}
+
+/** The same for `PER_KEY_QUOTA`, whose bound holds only while the leader does not change. */
+export function checkPerKeyTakes(takes: readonly Take[]): string[] {
+  const { tokens: extra, earlyMs } = PER_KEY_TOLERANCE
+  const widened = takes.map(([at, tokens, fromMs, untilMs]): Take => [at, tokens, fromMs - earlyMs, untilMs])
+  return checkBound({ ...PER_KEY_QUOTA, burst: PER_KEY_QUOTA.burst + extra }, widened)
+}
+
+function checkBound(quota: ChaosQuota, takes: readonly Take[]): string[] {
+  const worst = worstWindow(quota, takes)
+  if (worst === null) return []
+  const { tokens, admitted, fromMs, untilMs } = worst
+  const ms = Math.round(untilMs - fromMs)
+  return [`quota ${quota.name}: ${admitted} admitted within ${ms} ms, ${tokens.toFixed(2)} above the bound`]
 }
 
 const SLACK = 1e-6

@@ -7,9 +7,13 @@
  *
  * If network namespaces are available, the run restarts inside one so that it can partition the members.
  *
+ * Safety is checked under every fault. While the cluster is healthy, the applications must also make progress
+ * (applications/progress-checker.ts). `--only healthy` selects the scenarios in which it always is.
+ *
  * `--gate` runs a short sequence of faults instead, and checks only what does not depend on the machine's speed.
  *
- * A scenario's folder, with the members' logs and the times of the faults, is kept if it fails or `--keep` is given.
+ * A scenario's folder, with the logs, the applications' journals and the times of the faults, is kept if it fails or
+ * `--keep` is given.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -18,10 +22,13 @@ import { parseArgs } from 'node:util'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { currentNetwork, type Network, networkUnavailable, rerunInNetwork } from '#bench/system/network.js'
 import { NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
+import { NO_APPLICATION_COUNTS } from './applications/counts.js'
+import { pythonApplicationsMissing } from './applications/fleet.js'
 import type { ChaosEngine } from './cluster.js'
 import { ETCD_NODES } from './etcd.js'
 import { ETCD_NEMESES } from './etcd-nemeses.js'
 import { GATE_FAULTS, inTurn } from './gate-nemesis.js'
+import { HEALTHY_NEMESES } from './healthy-nemeses.js'
 import { NEMESES, type Nemesis, type Requirement } from './nemeses.js'
 import { runScenario, type ScenarioResult } from './scenario.js'
 import { smallDiskMissing } from './small-disk.js'
@@ -34,6 +41,8 @@ const PAUSE_MS_MAX = 30_000
 const MEMBERS = 3
 const USAGE =
   'usage: npm run chaos -- --minutes M [--engine etcd | --members 1] [--seed S] [--only TEXT] [--trouble SECONDS] [--gate] [--keep]'
+
+const noPython = pythonApplicationsMissing()
 
 interface RunOptions {
   readonly engine: ChaosEngine
@@ -86,7 +95,7 @@ function supportedNemeses(runOptions: RunOptions, network: string | null): Nemes
     strace: straceMissing(),
   }
   const { engine, gate } = runOptions
-  const all = gate ? GATE_FAULTS[engine] : { raft: NEMESES, etcd: ETCD_NEMESES }[engine]
+  const all = gate ? GATE_FAULTS[engine] : [...{ raft: NEMESES, etcd: ETCD_NEMESES }[engine], ...HEALTHY_NEMESES]
   const supported = all.filter(({ name, requires }) => {
     const skipReason = requires.map((requirement) => missing[requirement]).find((reason) => reason !== null)
     if (skipReason !== undefined) console.log(`SKIPPED ${name}: ${skipReason}`)
@@ -98,6 +107,7 @@ function supportedNemeses(runOptions: RunOptions, network: string | null): Nemes
 async function runChaos(runOptions: RunOptions, network: Network | null, reason: string | null): Promise<number> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-chaos-'))
   const nemeses = supportedNemeses(runOptions, reason)
+  if (noPython !== false) console.log(`SKIPPED Python applications: ${noPython}`)
   const endMs = performance.now() + runOptions.minutes * 60_000
   const tally = new ChaosTally(nemeses, runOptions.members === MEMBERS)
   let [passed, failed] = [0, 0]
@@ -130,20 +140,23 @@ async function runAndReport(
   const faultMs = gate ? 0 : runOptions.faultMs
   const injectionsMin = nemesis.alternates === true && members > 1 ? 2 : (nemesis.injectionsMin ?? 1)
   const options = { engine, nemesis, members, seed, folder, network, faultMs, injectionsMin, pauseMsMax: PAUSE_MS_MAX }
-  const result: ScenarioResult = await runScenario({ ...options, safetyOnly: gate }).catch((error: Error) => ({
-    violations: [String(error.stack)],
-    injections: [],
-    requests: 0,
-    unknown: 0,
-    operations: 0,
-    acknowledged: 0,
-    tokens: { admitted: 0, denied: 0, undecided: 0 },
-    allowances: NO_ALLOWANCE_COUNTS,
-  }))
+  const result: ScenarioResult = await runScenario({ ...options, safetyOnly: gate, python: !noPython }).catch(
+    (error: Error) => ({
+      violations: [String(error.stack)],
+      injections: [],
+      requests: 0,
+      unknown: 0,
+      operations: 0,
+      acknowledged: 0,
+      tokens: 0,
+      applications: NO_APPLICATION_COUNTS,
+      allowances: NO_ALLOWANCE_COUNTS,
+    }),
+  )
   const { violations, injections, operations, acknowledged, tokens } = result
   const seconds = ((performance.now() - startMs) / 1_000).toFixed(1)
   const status = violations.length === 0 ? 'passed' : 'FAILED'
-  const summary = `${injections.length} times, ${acknowledged} acknowledged, ${operations} checked, ${tokens.admitted} tokens`
+  const summary = `${injections.length} times, ${acknowledged} acknowledged, ${operations} checked, ${tokens} tokens`
   console.log(`${status}  ${nemesis.name.padEnd(44)} ${seconds.padStart(5)} s  ${summary}`)
   for (const line of violations.slice(0, 40)) console.log(`        ${line}`)
   const flags = `--engine ${engine} ${gate ? '--gate' : `--only ${JSON.stringify(nemesis.name)}`} --seed ${seed}`

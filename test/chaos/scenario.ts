@@ -1,23 +1,26 @@
-/** One chaos scenario: starts a cluster and load, injects one kind of fault, heals, and checks the history. */
-import { type ChildProcess, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { appendFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+/** One chaos scenario: starts a cluster, load and applications, injects one kind of fault, heals, and checks the history. */
+import { appendFile, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
 import { seededDraw } from '../support/random.js'
-import { HANG_MS, waitFor } from '../support/until.js'
+import { HANG_MS } from '../support/until.js'
 import { type AllowanceCounts, checkAllowances } from './allowance-checker.js'
+import { type ApplicationCounts, countApplications } from './applications/counts.js'
+import { Fleet } from './applications/fleet.js'
+import { nowMs, type Span } from './applications/journal.js'
+import { checkProgress, RECONNECT_MS } from './applications/progress-checker.js'
+import { checkSafety } from './applications/safety-checker.js'
+import { allowanceTakes, perKeyTakes, sharedTakes } from './applications/takes.js'
 import { checkChaos } from './checker.js'
 import { ChaosCluster, type ChaosEngine } from './cluster.js'
-import { killAtExit } from './exit-hooks.js'
 import { fetchHistories } from './fetch-histories.js'
 import { completeHistories } from './history-archive.js'
-import type { LoadConfig, LoadFile, LoadProgress } from './load.js'
+import type { LoadFile } from './load.js'
+import { LoadProcess } from './load-process.js'
 import { type InjectedFault, type Nemesis, pickFollower } from './nemeses.js'
-import { checkTakes, totalAdmitted } from './quota-checker.js'
+import { checkPerKeyTakes, checkTakes, findUnusedQuotas, totalAdmitted } from './quota-checker.js'
+import { createQuotas } from './quotas.js'
 import { shiftToEndOfMonth } from './wall-clock.js'
 
 export interface ScenarioOptions {
@@ -35,6 +38,8 @@ export interface ScenarioOptions {
   readonly injectionsMin?: number
   /** Sets no bounds on time. Instead, each fault is followed by a wait until the clients have made enough progress. */
   readonly safetyOnly: boolean
+  /** Whether the Python applications run. */
+  readonly python: boolean
 }
 
 export interface ScenarioResult {
@@ -46,8 +51,9 @@ export interface ScenarioResult {
   readonly unknown: number
   readonly operations: number
   readonly acknowledged: number
-  /** Quota tokens admitted, takes that members denied, and takes with an unknown outcome. */
-  readonly tokens: { readonly admitted: number; readonly denied: number; readonly undecided: number }
+  /** Tokens that shared quotas admitted. */
+  readonly tokens: number
+  readonly applications: ApplicationCounts
   readonly allowances: AllowanceCounts
 }
 
@@ -64,72 +70,119 @@ const MONTH_ENDS_MS_MAX = 3_000
 const MID_MONTH_MS = 14.5 * 86_400_000
 /** The error of a member's date. It estimates the others' clocks from messages, which faults and load delay. */
 const DATE_SKEW_MS = 3_000
-const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
+/** The default for the applications' leases. */
+const TTL_MS = 4_000
+/** Jobs that show at once whether an application is being served. */
+const BASIC_JOBS = ['lock', 'take']
 
 /** How long the last scenario took to start its cluster and its load, as an estimate for the next. */
 let startupMs = 5_000
 
+/** The running parts of a scenario. */
+interface Parts {
+  readonly cluster: ChaosCluster
+  readonly load: LoadProcess
+  readonly fleet: Fleet
+}
+
+interface Faults {
+  readonly injections: readonly InjectedFault[]
+  readonly violations: readonly string[]
+  /** When the cluster was not healthy. */
+  readonly outages: readonly Span[]
+  readonly leaderChanged: boolean
+}
+
 export async function runScenario(options: ScenarioOptions): Promise<ScenarioResult> {
-  const { engine, folder, network, members, nemesis, seed, safetyOnly } = options
+  const { engine, folder, network, members, nemesis, seed, safetyOnly, python } = options
   await mkdir(folder, { recursive: true })
   const smallDisks = nemesis.requires.includes('small disks')
   const startMs = performance.now()
   const shiftMs = shiftToEndOfMonth(safetyOnly ? MID_MONTH_MS : startupMs + MONTH_ENDS_MS_MAX * seededDraw(seed + 2)())
+  const epochMs = Date.now() + shiftMs - nowMs()
   const cluster = await ChaosCluster.open({ engine, members, folder, network, smallDisks, shiftMs, safetyOnly })
-  const load = new LoadProcess(
-    {
-      urls: cluster.members.map(({ url }) => url),
-      seed,
-      shiftMs,
-      file: join(folder, 'history.json'),
-    },
-    safetyOnly ? HANG_MS : PROGRESS_MS_MAX,
-  )
+  const urls = cluster.members.map(({ url }) => url)
+  let load: LoadProcess | undefined
+  let fleet: Fleet | undefined
   try {
-    await load.waitForProgress()
+    await createQuotas(urls)
+    await cluster.waitUntilServing()
+    const file = join(folder, 'history.json')
+    load = new LoadProcess({ urls, seed, epochMs, file }, safetyOnly ? HANG_MS : PROGRESS_MS_MAX)
+    fleet = await Fleet.start({ urls, folder, seed, ttlMs: nemesis.ttlMs ?? TTL_MS, adaptive: safetyOnly, python })
+    await Promise.all([load.waitForProgress(), fleet.waitForProgress(BASIC_JOBS)])
     startupMs = performance.now() - startMs
-    const { injections, violations } = await injectFaults(cluster, load, options)
-    const history = await load.stop()
-    const held = await fetchHistories(cluster.members)
-    const archived =
-      engine === 'etcd'
-        ? completeHistories(cluster.archive, held, cluster.lostEvents)
-        : { histories: held, violations: [] }
-    const checked = checkChaos(history, archived.histories)
-    const acknowledged = load.total
-    if (acknowledged < WRITES_PER_FAULT_MIN * injections.length)
-      violations.push(`load: only ${acknowledged} writes were acknowledged during ${injections.length} faults`)
-    const views = checked.violations.some((line) => line.startsWith('history:'))
-      ? await Promise.all(
-          cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`),
-        )
-      : []
-    const { takes, workerErrors } = history
-    const quotaViolations = checkTakes(takes)
-    const allowances = checkAllowances(history.allowances, safetyOnly ? HANG_MS : DATE_SKEW_MS)
-    const all = [
-      ...violations,
-      ...cluster.unexpectedExits,
-      ...workerErrors.map((error) => `load: ${error}`),
-      ...archived.violations,
-      ...checked.violations,
-      ...quotaViolations,
-      ...allowances.violations,
-      ...views,
-    ]
-    if (quotaViolations.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
-    if (allowances.violations.length > 0)
-      await writeFile(join(folder, 'allowances.json'), JSON.stringify(history.allowances))
-    for (const [model, lines] of Object.entries(checked.lines))
-      if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)
-    const requests = history.requests.length + history.reads.length
-    const unknown = history.requests.filter(({ outcome }) => outcome === null).length
-    const tokens = { admitted: totalAdmitted(takes), denied: history.denied, undecided: history.undecided }
-    const counts = { requests, unknown, operations: checked.operations, acknowledged, tokens }
-    return { violations: all, injections, ...counts, allowances: allowances.counts }
+    const parts = { cluster, load, fleet }
+    const faults = await injectFaults(parts, options)
+    await fleet.stop()
+    return await judge(parts, options, faults, await load.stop(), epochMs)
   } finally {
-    await load.close()
+    await fleet?.close()
+    await load?.close()
     await cluster.close()
+  }
+}
+
+/** Runs every checker, after the load and the applications have stopped. It saves the input of those that fail. */
+async function judge(
+  { cluster, load, fleet }: Parts,
+  { engine, folder, safetyOnly }: ScenarioOptions,
+  { injections, violations, outages, leaderChanged }: Faults,
+  history: LoadFile,
+  epochMs: number,
+): Promise<ScenarioResult> {
+  const held = await fetchHistories(cluster.members)
+  const archived =
+    engine === 'etcd'
+      ? completeHistories(cluster.archive, held, cluster.lostEvents)
+      : { histories: held, violations: [] }
+  const checked = checkChaos(history, archived.histories)
+  const acknowledged = load.total
+  const views = checked.violations.some((line) => line.startsWith('history:'))
+    ? await Promise.all(cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`))
+    : []
+  const { journals, ttlMs } = fleet
+  const [events = []] = archived.histories.values()
+  const progress = safetyOnly ? null : checkProgress({ journals, events, outages, ttlMs })
+  const takes = sharedTakes(journals)
+  const allowanceHistory = {
+    ...history.allowances,
+    takes: [...history.allowances.takes, ...allowanceTakes(journals, epochMs)],
+  }
+  const allowances = checkAllowances(allowanceHistory, safetyOnly ? HANG_MS : DATE_SKEW_MS)
+  const all = [
+    ...violations,
+    ...(acknowledged < WRITES_PER_FAULT_MIN * injections.length
+      ? [`load: only ${acknowledged} writes were acknowledged during ${injections.length} faults`]
+      : []),
+    ...cluster.unexpectedExits,
+    ...fleet.unexpectedExits,
+    ...history.workerErrors.map((error) => `load: ${error}`),
+    ...archived.violations,
+    ...checked.violations,
+    ...checkSafety(journals, events),
+    ...checkTakes(takes),
+    ...findUnusedQuotas(takes),
+    ...(safetyOnly || leaderChanged ? [] : checkPerKeyTakes(perKeyTakes(journals))),
+    ...allowances.violations,
+    ...(progress?.violations ?? []),
+    ...(progress?.judged === 0 ? ['progress: a fault would have excused the loss of every lease'] : []),
+    ...views,
+  ]
+  if (allowances.violations.length > 0)
+    await writeFile(join(folder, 'allowances.json'), JSON.stringify(allowanceHistory))
+  for (const [model, lines] of Object.entries(checked.lines))
+    if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)
+  return {
+    violations: all,
+    injections,
+    requests: history.requests.length + history.reads.length,
+    unknown: history.requests.filter(({ outcome }) => outcome === null).length,
+    operations: checked.operations,
+    acknowledged,
+    tokens: totalAdmitted(takes),
+    applications: countApplications(journals, progress),
+    allowances: allowances.counts,
   }
 }
 
@@ -137,15 +190,15 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
  * Injects faults until the time is up, heals the cluster, and waits until every client makes progress. One member's wall
  * clock keeps jumping, even after that.
  */
-async function injectFaults(
-  cluster: ChaosCluster,
-  load: LoadProcess,
-  { engine, folder, nemesis, seed, faultMs, pauseMsMax, injectionsMin = 1, safetyOnly }: ScenarioOptions,
-): Promise<{ injections: InjectedFault[]; violations: string[] }> {
+async function injectFaults(parts: Parts, options: ScenarioOptions): Promise<Faults> {
+  const { cluster, load, fleet } = parts
+  const { engine, folder, nemesis, seed, faultMs, injectionsMin = 1, safetyOnly } = options
   const random = seededDraw(seed)
   const violations: string[] = []
   const injections: InjectedFault[] = []
+  const term = await cluster.term()
   await sleep(STEADY_MS)
+  const outage = { fromMs: nowMs(), toMs: Number.POSITIVE_INFINITY }
   const endMs = performance.now() + faultMs
   try {
     if (cluster.members.length >= 3) {
@@ -153,24 +206,49 @@ async function injectFaults(
       jumping.clock.keepJumping(seededDraw(seed + 4))
     }
     while (performance.now() < endMs || injections.length < injectionsMin) {
-      const started = new Date().toISOString()
+      const [started, fromMs] = [new Date().toISOString(), nowMs()]
       // Adding the seed varies whether the leader or a follower is the first target.
-      const fault = await withDeadline(nemesis.inject(cluster, random, pauseMsMax, seed + injections.length))
+      const fault = await withDeadline(injectOnce(parts, options, random, seed + injections.length))
       injections.push(fault)
-      const ended = new Date().toISOString()
+      const times = { started, ended: new Date().toISOString(), fromMs, toMs: nowMs() }
       const recovery = engine === 'etcd' ? await withDeadline(awaitRecovery(cluster, fault)) : {}
-      await appendFile(join(folder, 'faults.log'), `${JSON.stringify({ started, ended, ...fault, ...recovery })}\n`)
+      await appendFile(join(folder, 'faults.log'), `${JSON.stringify({ ...times, ...fault, ...recovery })}\n`)
       if (safetyOnly) await load.waitForWrites(WRITES_PER_FAULT_MIN)
       await sleep(random() * PAUSE_BETWEEN_FAULTS_MS_MAX[engine])
     }
     await cluster.heal()
-    await load.waitForProgress()
-    await sleep(STEADY_MS)
+    await cluster.waitUntilServing()
+    outage.toMs = nowMs() + RECONNECT_MS
+    // With `safetyOnly`, it is enough that the other jobs were done at some time.
+    fleet.resetProgress(safetyOnly ? BASIC_JOBS : undefined)
+    await Promise.all([load.waitForProgress(), fleet.waitForProgress()])
+    // Progress can be judged only for leases whose last TTL is clear of faults.
+    const clearMs = nemesis.ttlMs === undefined && !safetyOnly ? outage.toMs + fleet.ttlMs - nowMs() : 0
+    await sleep(STEADY_MS + Math.max(0, clearMs))
   } catch (error) {
     violations.push(`fault injection: ${(error as Error).message}`)
     await cluster.heal().catch((healError: Error) => violations.push(`healing: ${healError.message}`))
   }
-  return { injections, violations }
+  const leaderChanged = (await cluster.term()) !== term
+  return { injections, violations, outages: nemesis.healthy === true ? [] : [outage], leaderChanged }
+}
+
+/** Injects one fault of the cluster, and meanwhile the nemesis's next fault of the applications. */
+async function injectOnce(
+  { cluster, fleet }: Parts,
+  { nemesis, pauseMsMax }: ScenarioOptions,
+  random: () => number,
+  turn: number,
+): Promise<InjectedFault> {
+  const { alongside = [] } = nemesis
+  // It has its own generator, because the order of the two faults' draws depends on timing.
+  const applicationRandom = seededDraw(Math.floor(random() * 2 ** 31))
+  const injected = nemesis.inject(cluster, random, pauseMsMax, turn)
+  const fault = alongside.at(turn % alongside.length)
+  if (fault === undefined) return injected
+  const clusterFault = Promise.allSettled([injected])
+  await Promise.all([clusterFault, fault.inject({ fleet, random: applicationRandom, clusterFault })])
+  return { ...(await injected), alongside: fault.name }
 }
 
 /** Turns a step that hangs into a failure. */
@@ -189,75 +267,4 @@ async function awaitRecovery(
   })
   await cluster.archiveHistory()
   return { recoveryMs: Math.round(recoveryMs), term: await cluster.term() }
-}
-
-/** A handle on the load generator process (load.ts). */
-class LoadProcess {
-  acknowledged: readonly number[] = []
-  readonly #child: ChildProcess
-  readonly #file: string
-  readonly #progressMsMax: number
-  #stderr = ''
-  #quotasInUse = false
-
-  constructor(config: LoadConfig, progressMsMax: number) {
-    this.#progressMsMax = progressMsMax
-    this.#file = config.file
-    this.#child = spawn(process.execPath, [LOAD, JSON.stringify(config)], { stdio: ['ignore', 'pipe', 'pipe'] })
-    killAtExit(this.#child)
-    this.#child.stderr!.on('data', (data) => {
-      this.#stderr = (this.#stderr + data).slice(-4_096)
-    })
-    createInterface({ input: this.#child.stdout! }).on('line', (line) => {
-      const progress = JSON.parse(line) as LoadProgress
-      this.acknowledged = progress.acknowledged
-      this.#quotasInUse = progress.quotasInUse
-    })
-  }
-
-  get #alive(): boolean {
-    return this.#child.exitCode === null && this.#child.signalCode === null
-  }
-
-  /** The acknowledged writes of all clients. */
-  get total(): number {
-    return this.acknowledged.reduce((sum, count) => sum + count, 0)
-  }
-
-  async waitForWrites(count: number): Promise<void> {
-    const enough = this.total + count
-    await waitFor(`${count} more writes are acknowledged`, () => this.total >= enough)
-  }
-
-  /** Resolves once every client has had new writes acknowledged, and every quota is in use. Rejects after a while. */
-  async waitForProgress(): Promise<void> {
-    const endMs = performance.now() + this.#progressMsMax
-    const before = this.acknowledged
-    const behind = (): number[] => this.acknowledged.flatMap((count, i) => (count > (before[i] ?? 0) + 1 ? [] : [i]))
-    while (!this.#quotasInUse || behind().length > 0) {
-      if (!this.#alive) throw new Error(`the load generator exited: ${this.#stderr}`)
-      if (performance.now() > endMs)
-        throw new Error(
-          this.#quotasInUse ? `no progress from clients ${behind().join(', ')}` : 'a quota admitted nothing',
-        )
-      await sleep(50)
-    }
-  }
-
-  /** Stops the process and returns its history. */
-  async stop(): Promise<LoadFile> {
-    const closed = once(this.#child, 'close')
-    this.#child.kill('SIGTERM')
-    await closed
-    const history = JSON.parse(await readFile(this.#file, 'utf8')) as LoadFile
-    await rm(this.#file)
-    return history
-  }
-
-  async close(): Promise<void> {
-    if (!this.#alive) return
-    const closed = once(this.#child, 'close')
-    this.#child.kill('SIGKILL')
-    await closed
-  }
 }

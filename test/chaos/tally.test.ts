@@ -5,13 +5,13 @@ import { ChaosTally } from './tally.js'
 const alternating = (name: string) => ({ name, alternates: true })
 const named = (...names: string[]) => names.map((name) => ({ name }))
 const injected = (kind: string, target: FaultTarget): InjectedFault => ({ kind, target })
-const tokens = { admitted: 7, denied: 5, undecided: 1 }
 const scenario = (injections: InjectedFault[], violations: string[] = []) => ({
   injections,
   requests: 10,
   unknown: 2,
   violations,
-  tokens,
+  tokens: 7,
+  applications: { done: { node: { lock: 3, take: 1 }, python: { lock: 2 } }, judged: 4, excused: 1 },
   allowances: { admitted: 7, denied: 6, unknown: 5, settled: 4, exhausted: 3, turned: 2, exact: 1 },
 })
 
@@ -20,7 +20,7 @@ t.test('counts injections by fault and by target', async (t) => {
   tally.add(scenario([injected('a', 'leader'), injected('a', 'follower'), injected('a', 'follower')]))
   tally.add(
     scenario(
-      [injected('b', 'several'), injected('a', 'leader')],
+      [{ ...injected('b', 'several'), alongside: 'kill -9' }, injected('a', 'leader')],
       ['lease: two holders', 'key "a": these', '  lines 1 to 2'],
     ),
   )
@@ -29,7 +29,11 @@ t.test('counts injections by fault and by target', async (t) => {
     [
       'a 4 leader 2, follower 2',
       'b 1 several 1',
-      'quotas: 14 tokens admitted, 10 takes denied by members, 2 with unknown outcome',
+      'applications: kill -9 1',
+      'node did: lock 6, take 2',
+      'python did: lock 4',
+      'progress: 8 grants judged, 2 failures excused by a fault',
+      'shared quotas: 14 tokens admitted',
       'allowances: 14 takes admitted, 12 denied, 10 unknown, 8 settled; 6 windows exhausted, 4 turned; 2 report rows exact',
       '20 requests, 4 outcomes unknown, 1 violations',
     ],

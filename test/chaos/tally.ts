@@ -1,5 +1,6 @@
 /** Totals over the scenarios of a chaos run: injections by fault and target, requests and violations. */
 import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
+import { addApplicationCounts, describeApplications, NO_APPLICATION_COUNTS } from './applications/counts.js'
 import { type FaultTarget, MIXED, type Nemesis } from './nemeses.js'
 import type { ScenarioResult } from './scenario.js'
 
@@ -16,7 +17,9 @@ export class ChaosTally {
   #requests = 0
   #unknown = 0
   #violations = 0
-  #tokens = { admitted: 0, denied: 0, undecided: 0 }
+  #tokens = 0
+  readonly #alongside = new Map<string, number>()
+  #applications = NO_APPLICATION_COUNTS
   #allowances = NO_ALLOWANCE_COUNTS
 
   /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
@@ -35,16 +38,19 @@ export class ChaosTally {
     unknown,
     violations,
     tokens,
+    applications,
     allowances,
   }: Omit<ScenarioResult, 'operations' | 'acknowledged'>): void {
-    for (const { kind, target } of injections) {
+    for (const { kind, target, alongside } of injections) {
+      if (alongside !== undefined) this.#alongside.set(alongside, (this.#alongside.get(alongside) ?? 0) + 1)
       const counts = this.#injections.get(kind) ?? { leader: 0, follower: 0, several: 0 }
       counts[target]++
       this.#injections.set(kind, counts)
     }
     this.#requests += requests
     this.#unknown += unknown
-    for (const kind of ['admitted', 'denied', 'undecided'] as const) this.#tokens[kind] += tokens[kind]
+    this.#tokens += tokens
+    this.#applications = addApplicationCounts(this.#applications, applications)
     this.#allowances = addCounts(this.#allowances, allowances)
     this.#violations += violations.filter((line) => !DETAIL_LINE.test(line)).length
   }
@@ -76,10 +82,13 @@ export class ChaosTally {
       unknown: this.#unknown,
       violations: this.#violations,
     }
-    const { admitted, denied, undecided } = this.#tokens
     return [
       ...kinds,
-      `quotas: ${admitted} tokens admitted, ${denied} takes denied by members, ${undecided} with unknown outcome`,
+      ...[...this.#alongside].map(
+        ([name, count]) => `${`applications: ${name}`.padEnd(44)} ${String(count).padStart(5)}`,
+      ),
+      ...describeApplications(this.#applications),
+      `shared quotas: ${this.#tokens} tokens admitted`,
       describeCounts(this.#allowances),
       `${requests} requests, ${unknown} outcomes unknown, ${violations} violations`,
     ]

@@ -1,7 +1,6 @@
 /**
- * The lease workloads of a chaos run. Leases that can expire, whether uncontended, contended or shared, are checked
- * against the lease model, and leases that outlast the run against the register model. All are also compared with the
- * event history.
+ * The lease workloads of the load generator's stand-in clients. Leases that can expire are checked against the lease
+ * model, and leases that outlast the run against the register model. All are also compared with the event history.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
@@ -11,7 +10,7 @@ import { liveTokens } from '../support/replies.js'
 import { type ChaosRead, CONTENDER_WAIT_MS } from './history.js'
 
 /** Mean delay between a worker's requests. It keeps histories small enough for the checkers. */
-const REQUEST_INTERVAL_MS = 8
+const REQUEST_INTERVAL_MS = 12
 /** Leases move to new names this often, because each unknown outcome makes the search for its name more expensive. */
 const NAME_LIFETIME_MS = 10_000
 /** The values of `slots` that contenders choose from: a semaphore, a read-write lock, and callers that disagree. */

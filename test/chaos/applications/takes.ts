@@ -1,0 +1,34 @@
+/** Converts the takes in the journals to input for the quota and allowance checkers. */
+import type { RecordedTake } from '../allowance-history.js'
+import { LEAF_QUOTAS, PER_KEY_QUOTA, type Take } from '../quota-checker.js'
+import { entriesOf, type Journal } from './journal.js'
+
+function takesOf(journals: readonly Journal[], quotas: readonly { readonly name: string }[]): Take[] {
+  return journals
+    .flatMap((journal) => entriesOf(journal, 'admitted'))
+    .map(
+      ({ quota, tokens, fromMs, toMs }): Take => [quotas.findIndex(({ name }) => name === quota), tokens, fromMs, toMs],
+    )
+    .filter(([at]) => at >= 0)
+}
+
+export const sharedTakes = (journals: readonly Journal[]): Take[] => takesOf(journals, LEAF_QUOTAS)
+export const perKeyTakes = (journals: readonly Journal[]): Take[] => takesOf(journals, [PER_KEY_QUOTA])
+
+/** The last known state of each take. `epochMs` is the true Unix time at which the monotonic clock was 0. */
+export function allowanceTakes(journals: readonly Journal[], epochMs: number): RecordedTake[] {
+  return journals
+    .flatMap((journal) => [...new Map(entriesOf(journal, 'allowance').map(({ id, take }) => [id, take])).values()])
+    .map(({ fromMs, toMs, settle, ...rest }) => ({
+      ...rest,
+      fromMs: epochMs + fromMs,
+      toMs: epochMs + toMs,
+      ...(settle !== undefined && {
+        settle: {
+          tokens: settle.tokens,
+          fromMs: epochMs + settle.fromMs,
+          toMs: settle.toMs === null ? null : epochMs + settle.toMs,
+        },
+      }),
+    }))
+}
