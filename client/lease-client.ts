@@ -35,8 +35,6 @@ export class LeaseClient implements AsyncDisposable {
   readonly #core: Core
   readonly #closeFeatures: () => Promise<unknown>
   #closed: Promise<void> | null = null
-  /** The `release` option of the first `close()`. */
-  #releases = false
 
   /**
    * Internal. Use {@link createLeaseClient}. `closeFeatures` closes a subclass's parts before the connection closes.
@@ -241,7 +239,7 @@ export class LeaseClient implements AsyncDisposable {
    *
    * By default it does not release leases, because they may still be in use: they expire. With `release: true`, every
    * lease ends locally at once, and is released as soon as the work under it has stopped. That waits at most 2 s. A
-   * lease whose work has not stopped by then is left to expire. Work that awaits this call counts as stopped.
+   * lease whose work has not stopped by then is left to expire. So work must not await this call.
    *
    * @example
    * ```ts
@@ -250,15 +248,13 @@ export class LeaseClient implements AsyncDisposable {
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
-    const { activeWork } = this.#core
     if (this.#closed === null) {
       // Closing aborts signals, whose listeners may call this again.
       let adopt = (_: Promise<void>): void => {}
       this.#closed = new Promise((resolve) => (adopt = resolve))
-      this.#releases = options.release ?? false
-      adopt(closeCore(this.#core, this.#releases, this.#closeFeatures))
+      adopt(closeCore(this.#core, options.release ?? false, this.#closeFeatures))
     }
-    return activeWork.waitFor(this.#closed, () => (this.#releases ? activeWork.drainingTokens() : []))
+    return this.#closed
   }
 
   /** Closes the client without releasing its leases. */

@@ -47,9 +47,13 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
   calls.close(false)
   const hasCalls = (): boolean => (connections.open || releasing) && calls.size > 0
   const idle = (): Promise<void> => new Promise((resolve) => (calls.onIdle = resolve))
-  while (!late && (releases.size > 0 || hasCalls())) {
+  // Without `release`, the only drains are those of handovers, which may still complete.
+  const drains = (): Promise<void>[] => activeWork.drainingTokens().map((token) => activeWork.drainEnded(token))
+  while (!late) {
+    const pending = [...releases, ...drains()]
+    if (pending.length === 0 && !hasCalls()) break
     calls.setWaiter(timeout, true)
-    await Promise.race([releases.size > 0 ? Promise.all(releases) : idle(), expired])
+    await Promise.race([pending.length > 0 ? Promise.all(pending) : idle(), expired])
     calls.setWaiter(timeout, false)
   }
   calls.close(true)

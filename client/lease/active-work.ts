@@ -102,10 +102,10 @@ export class ActiveWork {
   }
 
   /**
-   * Settles like `result`, which depends on the drains of `tokens`. Work that awaits the returned promise would deadlock
+   * Settles like `result`, which depends on the lease's drains. Work that awaits the returned promise would deadlock
    * with them, so they stop waiting for it.
    */
-  async waitFor<T>(result: Promise<T>, tokens: () => readonly number[]): Promise<T> {
+  async waitFor<T>(token: number, result: Promise<T>): Promise<T> {
     let settled = false
     let wake = (): void => {}
     const onSettled = (): void => {
@@ -113,8 +113,7 @@ export class ActiveWork {
       wake()
     }
     result.then(onSettled, onSettled)
-    const draining = (): number[] => tokens().filter((token) => this.isDraining(token))
-    for (let checks = 0; !settled && draining().length > 0; checks++) {
+    for (let checks = 0; !settled && this.isDraining(token); checks++) {
       await new Promise<void>((resolve) => {
         const timer = checks === 0 ? null : this.#clocks.after(DEADLOCK_CHECK_MS, resolve)
         if (timer === null) this.#clocks.soon(resolve)
@@ -123,8 +122,8 @@ export class ActiveWork {
           resolve()
         }
       })
-      const waiting = findCallers(draining().flatMap((token) => [...this.tasksOf(token)]))
-      if (waiting.length > 0) for (const token of draining()) this.advance(token, waiting)
+      const waiting = findCallers([...this.tasksOf(token)])
+      if (waiting.length > 0) this.advance(token, waiting)
     }
     return result
   }

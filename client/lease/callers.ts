@@ -13,7 +13,10 @@ const FRAMES_MAX = 1_000
 export interface Candidate {
   /** The function that calls and awaits the work. Null if there is none. */
   readonly frame: (() => unknown) | null
-  /** The application's function, to recognize it if it was compiled to a generator. */
+  /**
+   * The function given to `withLease()` or `lead()`, to recognize it if it was compiled to a generator. Work without one
+   * is no caller if it awaits through `Promise.all`, `allSettled` or `any`, whose other branches are still running.
+   */
   readonly source?: object | undefined
 }
 
@@ -24,11 +27,14 @@ export function findCallers<T extends Candidate>(candidates: readonly T[]): T[] 
   // A stack trace identifies a strict function only by its name.
   for (const [index, { frame }] of named.entries()) rename(frame!, `${FRAME_PREFIX}${index}`)
   const sites = captureStack()
-  const names = new Set(sites.map((site) => site.getFunctionName()))
+  const names = sites.map((site) => site.getFunctionName())
+  const forkAt = sites.findIndex((site) => site.getPromiseIndex() !== null)
   for (const { frame } of named) rename(frame!, 'frame')
-  return named.filter(
-    ({ source }, index) => names.has(`${FRAME_PREFIX}${index}`) || (source !== undefined && isRunning(source, sites)),
-  )
+  return named.filter(({ source }, index) => {
+    const at = names.indexOf(`${FRAME_PREFIX}${index}`)
+    if (source !== undefined) return at >= 0 || isRunning(source, sites)
+    return at >= 0 && (forkAt < 0 || at < forkAt)
+  })
 }
 
 /**

@@ -107,6 +107,8 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   ending: Ending = { transfer: null, released: false }
   /** `close()` has ended it locally, and releases it once its work has stopped. */
   releasedByClose = false
+  /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */
+  interruption: LeaseLostError | null = null
   /** The release, in flight or complete. */
   release: PendingRelease | null = null
   /** Consecutive failed renewals. */

@@ -51,9 +51,13 @@ export function drainForHandover(
   let ended = false
   const reason = to === null ? 'released' : 'transferred'
   const end = activeWork.drain(token, {
-    interruption: () => new LeaseLostError(name, token, reason, 'no', `lease ${name} is being handed over`),
+    interruption: () => {
+      grant.interruption ??= new LeaseLostError(name, token, reason, 'no', `lease ${name} is being handed over`)
+      return grant.interruption
+    },
     onEnd: (running) => {
       ended = true
+      grant.interruption = null
       wheel.clear(limit)
       for (const remove of listeners) remove()
       context.runInAsyncScope(() => onEnd(running.length === 0))

@@ -182,7 +182,7 @@ export class Lease implements AsyncDisposable {
    * to 250 ms to complete.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
-   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost, or a handover has aborted its work's signal.
    * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if renewals cannot provide `min`, `ABORTED`, or the error of a
    * renewal that failed while the lease was still valid.
    * @example
@@ -193,6 +193,7 @@ export class Lease implements AsyncDisposable {
    */
   ensure(min: Duration = 1, options?: Pick<WaitOptions, 'signal'>): Promise<void> {
     if (options?.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
+    if (this.#grant.interruption !== null) return Promise.reject(this.#grant.interruption)
     const minMs = knownDurationMs(min)
     const leftMs = this.#grant.remainingMs()
     if (leftMs > 0 && minMs >= 0 && leftMs >= minMs && this.#mayProceed(leftMs)) return DONE
@@ -360,7 +361,7 @@ export class Lease implements AsyncDisposable {
    * call during a handover joins the first, and its options are ignored.
    *
    * The work of `withLease()`, `withLeases()` or a round of `lead()` is in flight too. Its signal aborts once all other
-   * work has stopped. The handover does not wait for that work if it is the caller, nor for any work that awaits it.
+   * work has stopped. The handover does not wait for that work if it is the caller, nor for a `run()` that awaits it.
    *
    * @returns True if all work had stopped in time.
    * @throws {@link LeaseholdError} `ABORTED` if `signal` aborts during the wait, in which case the lease is kept and
@@ -376,7 +377,7 @@ export class Lease implements AsyncDisposable {
     const joined = this.#handover
     if (joined !== null) activeWork.advance(this.token, callingWork(this.#deps, this.#grant))
     const result = joined ?? this.#startHandover(checkHandover(this.#deps, options))
-    return await activeWork.waitFor(result, () => [this.token])
+    return await activeWork.waitFor(this.token, result)
   }
 
   #startHandover(args: HandoverArgs): Promise<boolean> {
@@ -445,6 +446,7 @@ export class Lease implements AsyncDisposable {
     for (let renewals = 0, paused = false; ; ) {
       const leftMs = grant.remainingMs()
       if (grant.lost !== null) throw grant.lost
+      if (grant.interruption !== null) throw grant.interruption
       if (leftMs >= minMs) {
         if (this.#mayProceed(leftMs) || paused) return
         paused = true

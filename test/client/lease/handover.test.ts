@@ -150,17 +150,31 @@ t.test('a handover or close() that run() does not await waits for it', async (t)
   }
 })
 
-t.test('close() frees the lease of work that awaits it, also while a handover waits for that work', async (t) => {
-  for (const [form, start] of Object.entries(FORMS)) {
-    const { atMs } = await releaseTime((client, time) =>
-      start(client, async (lease, signal) => {
-        time.after(100, () => lease.handover())
-        await once(signal, 'abort')
-        await client.close({ release: true })
-      }),
-    )
-    t.equal(atMs, 100, form)
+t.test('work is waited for while one of its branches awaits close(), or a handover inside run()', async (t) => {
+  const starts: Record<string, (client: Client, step: () => Promise<void>) => Promise<unknown>> = {
+    close: (client, step) => client.withLease('n', {}, () => Promise.race([step(), client.close({ release: true })])),
+    handover: async (client, step) => {
+      const lease = await client.acquire('n')
+      return lease.run(() => Promise.all([step(), lease.handover({ drain: 600 })]))
+    },
   }
+  for (const [name, start] of Object.entries(starts))
+    t.equal((await releaseTime((client, time) => start(client, () => sleep(time, 600)))).atMs, 600, name)
+})
+
+t.test('a loop of ensure() ends at its next step, and a plain close() lets the handover complete', async (t) => {
+  const released = await releaseTime(async (client, time) => {
+    const looping = client.withLease('n', {}, async (lease) => {
+      time.after(250, () => lease.handover())
+      time.after(260, () => client.close())
+      for (;;) {
+        await lease.ensure('2s')
+        await sleep(time, 100)
+      }
+    })
+    t.match(await failure(looping), { code: 'LEASE_LOST', reason: 'released' })
+  })
+  t.same(released, { atMs: 300, warnings: [] })
 })
 
 t.test('a listener that closes the client again does not cut the first close() short', async (t) => {
