@@ -113,6 +113,25 @@ t.test('after a stall of 5 s a waiter keeps its place, and a dead one is passed 
   }
 })
 
+t.test('a waiter that is dropped in every step queues again before the next', async (t) => {
+  const cluster = await startServing(t, 1)
+  await cluster.until(cluster.client().acquire('n', { ttl: '1h' }))
+  const { client, process } = busyClient(cluster)
+  void client.acquire('n', { wait: '10m' })
+  await cluster.advance(100)
+  void (async () => {
+    for (let step = 0; step < 6; step++) await process.step(4_000)
+  })()
+  const waiting: number[] = []
+  await cluster.advance(500)
+  for (let step = 0; step < 5; step++) {
+    await cluster.advance(4_000)
+    waiting.push(cluster.leader.front!.intake.waiting)
+  }
+  t.same(waiting, [1, 1, 1, 1, 1])
+  process.freeze()
+})
+
 t.test('silent connections are kept for a tenth of the longest TTL, and only so many', async (t) => {
   const time = new TestTime()
   const pinger = new Pinger(new TestMachine(time), { ...HTTP_LIMITS, waitingPingMs: 3_600_000, slowClientsMax: 2 })

@@ -72,7 +72,7 @@ class World {
     member.listening = false
     this.#starts.set(member, (this.#starts.get(member) ?? 0) + 1)
     this.cluster.time.after(0.3, () => member.kill())
-    this.cluster.time.after(downMs, () => {
+    this.cluster.time.after(0.3 + downMs, () => {
       member.listening = true
     })
   }
@@ -112,6 +112,33 @@ for (const balanced of [false, true]) {
     t.same(lost, [])
   })
 }
+
+t.test('it survives if each member stops while it would still be connecting there', async (t) => {
+  const lost: string[] = []
+  for (const periodMs of [1_500, 2_500, 3_500]) {
+    for (const direction of [1, 2]) {
+      const world = new World({ ttlMs: 10_000 })
+      const { time, members } = world.cluster
+      time.after(7_100, () => {
+        const first = members.indexOf(world.used)
+        for (const i of [0, 1, 2])
+          time.after(i * periodMs, () => world.restart(members[(first + i * direction) % 3]!, 0.9 * periodMs))
+      })
+      if ((await world.hold(() => world.work(25, 1_000))) !== null) lost.push(`${periodMs} ms, order ${direction}`)
+    }
+  }
+  t.same(lost, [])
+})
+
+t.test('after a restart, a renewal is sent as soon as the hello is answered', async (t) => {
+  const world = new World({ ttlMs: 10_000 })
+  const { time, members } = world.cluster
+  time.after(7_500, () => world.restart(world.used, 5_000))
+  await world.hold(() => world.work(12, 1_000))
+  const renewals = members.flatMap((member) => member.got(OP.renew))
+  const steps = renewals.map(({ atMs }) => Math.floor(atMs / 1_000)).sort((a, b) => a - b)
+  t.same(steps.slice(5, 9), [6, 7, 9, 10], 'the hello is sent after step 8')
+})
 
 t.test('it survives a restart at any time after its steps begin', async (t) => {
   const lost: string[] = []
