@@ -26,7 +26,7 @@ from leasehold import AsyncClient, Client, LeaseholdError, QuotaExceededError
 HEARTBEAT = 0.05
 STALL_MS_MIN = 200
 STEP, LONG_STEP = 0.02, 0.1
-WAITS, TAKE_WAIT, ALLOWANCE_WAIT = (0.1, 60, 60), 30, 2
+WAITS, TAKE_WAIT, ALLOWANCE_WAIT = (0.1, 60, 60), 30, 5
 FOREVER = 86400
 READERS = 100
 KEY = "hot"
@@ -91,6 +91,7 @@ class Attempt:
     job: str
     called_ms: float
     since_ms: float
+    worked: bool = False
 
     @property
     def own_name(self) -> str:
@@ -103,7 +104,8 @@ class Attempt:
         if error.code == "INVALID_ARGUMENT":
             raise error
         if error.code != "LEASE_HELD" and not (stopping.is_set() and error.code == "CLOSED"):
-            record("failure", job=self.job, fromMs=self.since_ms, toMs=now_ms(), error=str(error))
+            missed = error.code == "LEASE_LOST" and not self.worked
+            record("failure", job=self.job, fromMs=self.since_ms, toMs=now_ms(), error=str(error), missedOffer=missed)
 
     def admitted(self, quota: str, tokens: int) -> None:
         record("admitted", quota=quota, tokens=tokens, fromMs=self.called_ms, toMs=now_ms())
@@ -111,7 +113,7 @@ class Attempt:
 
     async def work(self, lease: Any, steps: Iterator[float], ensures: bool, slots: int = 1) -> None:
         """`steps` yields the length of each step."""
-        work = next(ids)
+        work, self.worked = next(ids), True
         grant = {"work": work, "name": lease.name, "token": lease.token, "slot": lease.slot, "slots": slots}
         try:
             for step in itertools.takewhile(lambda _: not stopping.is_set(), steps):

@@ -53,6 +53,8 @@ export interface Failure extends Span {
   readonly type: 'failure'
   readonly job: string
   readonly error: string
+  /** A wait ended with an offer that expired before the client had claimed it. */
+  readonly missedOffer?: boolean
 }
 
 export type Entry =

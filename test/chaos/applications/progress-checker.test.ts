@@ -1,10 +1,10 @@
 import t from '#tap'
 import { eventsOf, journal, TTL_MS, valid, work } from './example-journals.js'
-import type { Entry, Journal, Span } from './journal.js'
+import type { Entry, Failure, Journal, Span } from './journal.js'
 import { checkProgress, STALL_ERROR_MS } from './progress-checker.js'
 import type { GrantEvent } from './safety-checker.js'
 
-const failure: Entry = { type: 'failure', job: 'lock', fromMs: 50_000, toMs: 60_000, error: 'UNREACHABLE' }
+const failure: Failure = { type: 'failure', job: 'lock', fromMs: 50_000, toMs: 60_000, error: 'UNREACHABLE' }
 const FAILED = { violations: ['progress: at 60000, lock of a failed: UNREACHABLE'], judged: 0, excused: 0 }
 const EXCUSED = { violations: [], judged: 0, excused: 1 }
 
@@ -30,6 +30,13 @@ t.test('only a stall of the same process, for over a tenth of the TTL, excuses a
   t.same(check([journal('a', stall(0, TTL_MS), failure)]), FAILED)
   t.same(check([journal('a', failure), journal('b', stall(50_000, TTL_MS))]), FAILED)
   t.same(check([{ ...journal('a', failure), killedMs: 60_001 }]), FAILED, 'a later kill is no excuse')
+})
+
+t.test('a stall of over a second excuses a missed offer, and nothing else', async (t) => {
+  const missed: Entry = { ...failure, missedOffer: true }
+  t.same(check([journal('a', stall(50_000, 1_001), missed)]), EXCUSED)
+  t.same(check([journal('a', stall(50_000, 1_000), missed)]), FAILED)
+  t.same(check([journal('a', stall(50_000, 1_001), failure)]), FAILED)
 })
 
 t.test('every grant must be released or transferred', async (t) => {

@@ -7,7 +7,9 @@
  *   gracefully one at a time, a wall clock jumps, or handshakes are slow.
  * - A stall of that same process for more than a tenth of the TTL, or its death. The process measures its stalls
  *   itself, so a lack of CPU counts like a blocking step.
+ * - For a missed offer only, a stall of a third of the time to claim it, which does not grow with the TTL.
  */
+import { LIMITS } from '@leasehold/protocol'
 import { entriesOf, type Journal, type Span } from './journal.js'
 import type { GrantEvent } from './safety-checker.js'
 import { collectWork, describeWork } from './work.js'
@@ -35,6 +37,12 @@ export interface ProgressResult {
   readonly excused: number
 }
 
+const overlaps = (spans: readonly Span[], span: Span): boolean =>
+  spans.some(({ fromMs, toMs }) => fromMs <= span.toMs && span.fromMs <= toMs)
+
+const stallsOver = (journal: Journal, ms: number): Span[] =>
+  entriesOf(journal, 'stall').filter(({ fromMs, toMs }) => toMs - fromMs > ms)
+
 export function checkProgress({ journals, events, outages, ttlMs }: ProgressInput): ProgressResult {
   const givenUp = new Set(
     events.filter(({ type }) => type === 'released' || type === 'transferred').map(({ token }) => token),
@@ -45,21 +53,18 @@ export function checkProgress({ journals, events, outages, ttlMs }: ProgressInpu
     const { application, killedMs } = journal
     const faults: Span[] = [
       ...outages,
-      ...entriesOf(journal, 'stall').filter(
-        ({ fromMs, toMs }) => toMs - fromMs > HARMLESS_STALL_SHARE * ttlMs + STALL_ERROR_MS,
-      ),
+      ...stallsOver(journal, HARMLESS_STALL_SHARE * ttlMs + STALL_ERROR_MS),
       ...(killedMs === null ? [] : [{ fromMs: killedMs, toMs: Number.POSITIVE_INFINITY }]),
     ]
-    const isExcused = (span: Span): boolean =>
-      faults.some(({ fromMs, toMs }) => fromMs <= span.toMs && span.fromMs <= toMs)
+    const claimStalls = stallsOver(journal, LIMITS.claimWithinMs / 3)
     for (const failure of entriesOf(journal, 'failure')) {
-      if (isExcused(failure)) excused++
+      if (overlaps(faults, failure) || (failure.missedOffer === true && overlaps(claimStalls, failure))) excused++
       else violations.push(`progress: at ${failure.toMs}, ${failure.job} of ${application} failed: ${failure.error}`)
     }
     const lastWorkByToken = new Map(collectWork([journal]).map((work) => [work.token, work]))
     for (const work of lastWorkByToken.values()) {
       // The release has until the lease expires.
-      if (isExcused({ fromMs: work.checkedMs - ttlMs, toMs: (work.endedMs ?? work.checkedMs) + ttlMs })) continue
+      if (overlaps(faults, { fromMs: work.checkedMs - ttlMs, toMs: (work.endedMs ?? work.checkedMs) + ttlMs })) continue
       judged++
       if (!givenUp.has(work.token))
         violations.push(`progress: at ${work.checkedMs}, ${describeWork(work)} did not release it`)

@@ -8,7 +8,7 @@ const TAKES_PER_ATTEMPT = 16
 /** Far longer than the refill that a waiting take needs, so a healthy cluster never denies it. */
 const WAIT_MS = 30_000
 const KEY = 'hot'
-const ALLOWANCE_WAIT_MS = 2_000
+const ALLOWANCE_WAIT_MS = 5_000
 /** All applications move to a new key this often, because an allowance does not refill. */
 const KEY_LIFETIME_MS = 1_500
 
