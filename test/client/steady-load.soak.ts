@@ -1,7 +1,7 @@
 /**
  * An hour of ordinary use under one principal, in virtual time: no call fails, and neither the idempotency records nor
  * the heap of the member and its clients grow. TEST_RATE sets the locks a second (default 500), and TEST_MINUTES the
- * duration (default 60).
+ * duration (default 60). The heap also grows while code is compiled and tables fill, so a short run may fail that check.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
