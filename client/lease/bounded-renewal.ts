@@ -8,11 +8,10 @@
 import { durationMs, type LossReason } from '@leasehold/protocol/core'
 import { checked, invalidArgument, LeaseLostError } from '../errors.js'
 import type { Timeline } from '../time/clocks.js'
-import { MISSED_SHARE } from '../time/stall-meter.js'
-import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
+import { WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
-import type { ConnectionManager } from '../transport/connection-manager.js'
 import { currentContext } from '../util/context.js'
+import { type BusyRenewalDeps, CHECKS_PER_TTL, prepareForStalls } from './busy-renewal.js'
 import type { Grant, PendingRenewal, Renewer } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
@@ -21,20 +20,9 @@ const RENEW_FOR_MS_MAX = 365 * 86_400_000
 const RENEW_AT = 2 / 3
 /** While a renewal is due, the grant is checked this often. */
 const POLL_MS = 250
-/** The least number of checks in a TTL, so that stalls are noticed. It is also the most early renewals. */
-const CHECKS_PER_TTL = 16
-/**
- * In a busy process, a renewal starts with this many blocking steps left: one to notice that it is due, one to learn
- * that it failed, and six to reconnect (DNS, TCP, TLS, upgrade, hello) and to renew, with two to spare.
- */
-const STEPS_LEFT = 10
-/** With fewer blocking steps in a TTL, a few failed dials in a row would cost the lease. */
-const STANDBY_BELOW_STEPS = 32
 
-export interface BoundedRenewalDeps extends RenewalDeps {
+export interface BoundedRenewalDeps extends RenewalDeps, BusyRenewalDeps {
   readonly timeline: Timeline
-  readonly wheel: TimerWheel
-  readonly keepStandby: ConnectionManager['keepStandby']
   readonly drift: number
   readonly closing: AbortController
 }
@@ -101,15 +89,12 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
 
   /** Returns the time until the next check. */
   #renewIfDue(leftMs: number): number {
-    const { clocks, drift, wheel } = this.#deps
+    const { clocks, drift } = this.#deps
     const grant = this.#grant
     const { ttlMs } = grant.info
     const nowMs = clocks.monotonicMs()
     const checkMs = ttlMs / CHECKS_PER_TTL
-    const { stepMs } = wheel.stalls
-    if (stepMs * STANDBY_BELOW_STEPS > ttlMs) this.#deps.keepStandby(ttlMs / 2, stepMs)
-    const longestStepMs = stepMs + ttlMs * MISSED_SHARE
-    const earlyInMs = Math.max(leftMs - STEPS_LEFT * longestStepMs, this.#startedMs + checkMs - nowMs)
+    const earlyInMs = Math.max(leftMs - prepareForStalls(this.#deps, ttlMs), this.#startedMs + checkMs - nowMs)
     const dueInMs = Math.min(leftMs - validityMs(ttlMs, drift) * RENEW_AT, earlyInMs)
     if (dueInMs <= 0 && grant.renewal === null) {
       // The backoff after a failed renewal must not outlast the lease.

@@ -14,6 +14,7 @@ import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
 import { parseRenewFor } from './bounded-renewal.js'
+import { CHECKS_PER_TTL, prepareForStalls } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
 import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
@@ -177,8 +178,8 @@ export class Lease implements AsyncDisposable {
   /**
    * Resolves once the lease has at least `min` left. Call it before each unit of work.
    *
-   * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left. Otherwise
-   * it waits for a renewal. After synchronous steps it first lets the event loop run, and gives renewals in flight up
+   * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left, or
+   * earlier if the event loop is often blocked. Otherwise it waits for a renewal. After synchronous steps it first lets the event loop run, and gives renewals in flight up
    * to 250 ms to complete.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
@@ -435,9 +436,18 @@ export class Lease implements AsyncDisposable {
     const grant = this.#grant
     if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
     if (leftMs === this.#checkedAtMs) return true
+    this.#renewIfBusy(leftMs)
     if (this.#deps.turns.isBlocked(grant)) return false
     this.#checkedAtMs = leftMs
     return true
+  }
+
+  /** Other code may block the event loop even while the caller waits, so that a reconnect takes several of its steps. */
+  #renewIfBusy(leftMs: number): void {
+    const grant = this.#grant
+    const { ttlMs } = grant.info
+    const dueAtMs = Math.min(prepareForStalls(this.#deps, ttlMs), this.#fullMs - ttlMs / CHECKS_PER_TTL)
+    if (leftMs < dueAtMs && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
   }
 
   async #ensure(min: Duration, options: Pick<WaitOptions, 'signal'> | undefined): Promise<void> {

@@ -197,3 +197,22 @@ t.test('a handshake that waits for many stalls is not given up', async (t) => {
     }
   }
 })
+
+t.test('with ensure(), it survives a restart although other code keeps blocking while it waits', async (t) => {
+  const lost: number[] = []
+  for (let atMs = 2_100; atMs < 10_000; atMs += 650) {
+    const world = new World({ ttlMs: 10_000 })
+    const { time } = world.cluster
+    const held = world.client.withLease('n', { ttl: 10_000 }, async (lease) => {
+      time.after(atMs, () => world.restart(world.used, 5_000))
+      const otherCode = { running: true }
+      void world.work(25, 1_000).then(() => (otherCode.running = false))
+      while (otherCode.running) {
+        await lease.ensure()
+        await new Promise<void>((resolve) => world.process.after(100, resolve))
+      }
+    })
+    await time.until(held, 100_000).catch(() => lost.push(atMs))
+  }
+  t.same(lost, [], 'the times of the restarts that cost the lease')
+})
