@@ -10,7 +10,16 @@ import type {
   Reply,
 } from '@leasehold/protocol'
 import { ERRORS, OFFERED, OK, quotaFields } from '@leasehold/protocol'
-import { type Delay, drop, errorReply, type Grant, ModelMemory, type PendingRevoke, type Waiter } from './memory.js'
+import {
+  type Delay,
+  drop,
+  errorReply,
+  type Grant,
+  ModelMemory,
+  type PendingRevoke,
+  type RequestRecord,
+  type Waiter,
+} from './memory.js'
 
 /** The fields that a reply appends for a grant that is not exclusive. */
 export const slotFields = (g: Grant): number[] => (g.slots > 1 ? [g.slot, g.slots] : [])
@@ -179,7 +188,7 @@ export class ModelGrants extends ModelMemory {
   timeOut(w: Waiter): void {
     drop(this.waiting, w)
     if (this.timeoutMs(w) < w.deadlineMs) {
-      this.recordWaiterOutcome(w.id, { kind: 'evicted', deadlineMs: w.deadlineMs, sinceS: w.sinceS })
+      this.recordWaiterOutcome(w.id, { kind: 'evicted', deadlineMs: w.deadlineMs, sinceS: w.sinceS, waiter: w.id })
       this.settled.push({ waiter: w.id, reply: errorReply('OUTCOME_UNKNOWN') })
       return
     }
@@ -218,9 +227,10 @@ export class ModelGrants extends ModelMemory {
   }
 
   /** Models only the version and the event of a valid quota change. Other checkers cover draws. */
-  quotaSet({ name, spec, principal }: QuotaSet): Reply {
+  quotaSet({ name, spec, principal }: QuotaSet, r: RequestRecord | null): Reply {
     const text = JSON.stringify(quotaFields(spec))
     const before = this.quotas.get(name)
+    this.recordOutcome(r, { kind: 'quota', version: before?.text === text ? before.version : this.token + 1 })
     if (before?.text === text) return { code: OK, fields: [before.version, false] }
     this.copyPoolEvents()
     const version = ++this.token
@@ -229,8 +239,8 @@ export class ModelGrants extends ModelMemory {
     return { code: OK, fields: [version, false] }
   }
 
-  /** Models a valid pause or block without a request token. */
-  suspend(command: QuotaPause | KeyBlock): Reply {
+  /** Models a valid pause or block. */
+  suspend(command: QuotaPause | KeyBlock, r: RequestRecord | null): Reply {
     const { name, durationMs, principal } = command
     if (!this.quotas.has(name)) return errorReply('QUOTA_NOT_FOUND')
     const key = 'key' in command ? command.key : ''
@@ -247,10 +257,16 @@ export class ModelGrants extends ModelMemory {
       row.recordedEndMs = row.endMs
       this.quotaEvent(key === '' ? 'quotaPaused' : 'keyBlocked', name, key, principal)
     }
-    let { endMs } = row
+    this.recordOutcome(r, { kind: 'quota', version: this.quotas.get(name)!.version })
+    return { code: OK, fields: [this.suspendedMs(command), false] }
+  }
+
+  suspendedMs(command: QuotaPause | KeyBlock): number {
+    const { name } = command
+    let endMs = this.suspensions.get(`${name} ${'key' in command ? command.key : ''}`)?.endMs ?? 0
     for (let above = this.quotas.get(name)!.parent; above !== null; above = this.quotas.get(above)!.parent)
       endMs = Math.max(endMs, this.suspensions.get(`${above} `)?.endMs ?? 0)
-    return { code: OK, fields: [Math.max(0, endMs - this.timeMs), false] }
+    return Math.max(0, endMs - this.timeMs)
   }
 
   quotaEvent(type: EventType, name: string, holder: string, principal: string): void {

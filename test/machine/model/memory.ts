@@ -50,9 +50,14 @@ export type Outcome =
   | { kind: 'granted'; token: number }
   | { kind: 'held'; holder: string; untilMs: number; meta: string | null }
   | { kind: 'revoked'; token: number }
+  | { kind: 'quota'; version: number }
   | { kind: 'notFound' }
   | { kind: 'canceled' }
-  | { kind: 'evicted'; deadlineMs: number; sinceS: number }
+  | { kind: 'evicted'; deadlineMs: number; sinceS: number; waiter: number }
+
+/** The deadline of an unlimited wait. */
+export const FOREVER = Number.MAX_SAFE_INTEGER
+
 export interface RequestRecord {
   principal: string
   scope: string
@@ -61,6 +66,8 @@ export interface RequestRecord {
   parameters: string | null
   outcome: Outcome
   atMs: number
+  /** The ack mark does not drop it. */
+  kept?: boolean
 }
 export interface Mark {
   principal: string
@@ -188,8 +195,9 @@ export class ModelMemory {
     return mark === undefined || this.timeMs - mark.atMs > this.limits.retentionMs ? 0 : mark.lowest
   }
 
-  raise(principal: string, { scope, lowest }: RequestToken): void {
-    if (lowest <= this.lowest(principal, scope)) return
+  raise(principal: string, { scope, lowest }: Pick<RequestToken, 'scope' | 'lowest'>): void {
+    const from = this.lowest(principal, scope)
+    if (lowest <= from) return
     const before = this.markOf(principal, scope)
     if (before === undefined && this.isFull(principal)) return
     if (before !== undefined) drop(this.marks, before)
@@ -197,12 +205,20 @@ export class ModelMemory {
     const below = this.records
       .filter((r) => r.principal === principal && r.scope === scope && typeof r.key === 'number' && r.key < lowest)
       .sort((a, b) => Number(a.key) - Number(b.key))
-    for (const r of below) {
-      drop(this.records, r)
-      const { outcome } = r
-      if (outcome.kind !== 'queued') continue
-      this.waiting = this.waiting.filter((w) => w.id !== outcome.waiter)
-      this.settled.push({ waiter: outcome.waiter, reply: errorReply('STALE') })
-    }
+    for (const r of below) if (Number(r.key) >= from && !r.kept && !this.isUnlimited(r)) this.acknowledge(r)
+  }
+
+  /** Whether the record belongs to an unlimited wait that is queued, or may regain its place. */
+  isUnlimited({ outcome }: RequestRecord): boolean {
+    if (outcome.kind === 'evicted') return outcome.deadlineMs === FOREVER
+    return outcome.kind === 'queued' && this.waiting.some((w) => w.id === outcome.waiter && w.deadlineMs === FOREVER)
+  }
+
+  acknowledge(r: RequestRecord): void {
+    drop(this.records, r)
+    const { outcome } = r
+    if (outcome.kind !== 'queued') return
+    this.waiting = this.waiting.filter((w) => w.id !== outcome.waiter)
+    this.settled.push({ waiter: outcome.waiter, reply: errorReply('STALE') })
   }
 }

@@ -11,8 +11,12 @@ import type {
   Configuration,
   HistoryEvent,
   HolderView,
+  KeyBlock,
   LeaseView,
   LossReason,
+  Message,
+  QuotaPause,
+  QuotaSet,
   Register,
   Release,
   Renew,
@@ -20,10 +24,10 @@ import type {
   Revoke,
   Transfer,
 } from '@leasehold/protocol'
-import { ERRORS, FAILURE, INTERNAL_OP, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
+import { ERRORS, FAILURE, INTERNAL_OP, OFFERED, OK, OP, QUEUED, quotaFields } from '@leasehold/protocol'
 import type { ApplyResult, Entry } from '@leasehold/server/machine'
 import { ModelGrants, slotFields } from './grants.js'
-import { drop, errorReply, type Incarnation, type RequestRecord } from './memory.js'
+import { drop, errorReply, FOREVER, type Incarnation, type Mark, type RequestRecord } from './memory.js'
 import { isForPool } from './pools.js'
 
 /** Strips the human-readable message from an error reply, for comparison. */
@@ -122,11 +126,18 @@ export class Model extends ModelGrants {
         return this.byToken(command)
       case OP.cancelWait:
         return this.cancel(command)
+      case OP.acknowledge: {
+        const isOwn = (one: Mark | RequestRecord) => one.principal === command.principal && one.scope === command.scope
+        if (this.marks.some(isOwn) || this.records.some(isOwn)) this.raise(command.principal, command)
+        break
+      }
+      case OP.keepRecord:
+        return this.keepRecord(command)
       case OP.quotaSet:
-        return this.quotaSet(command)
+        return this.once(command, (r) => this.quotaSet(command, r))
       case OP.quotaPause:
       case OP.keyBlock:
-        return this.suspend(command)
+        return this.once(command, (r) => this.suspend(command, r))
       case INTERNAL_OP.register:
         return this.register(command)
       case INTERNAL_OP.configure:
@@ -149,6 +160,14 @@ export class Model extends ModelGrants {
         break
     }
     return { code: OK, fields: [] }
+  }
+
+  keepRecord({ principal, scope, key, keep }: Message<'keepRecord'>): Reply {
+    const r = this.find(principal, scope, key)
+    if (r === undefined) return { code: OK, fields: [false] }
+    if (keep || key >= this.lowest(principal, scope)) r.kept = keep
+    else this.acknowledge(r)
+    return { code: OK, fields: [true] }
   }
 
   register({ op: _op, ...start }: Register): Reply {
@@ -202,16 +221,19 @@ export class Model extends ModelGrants {
     return this.executed.find((one) => one.incarnation === incarnation)?.batch ?? 0
   }
 
-  once(c: Acquire | Revoke, run: (r: RequestRecord | null) => Reply): Reply {
+  once(c: Acquire | Revoke | QuotaSet | QuotaPause | KeyBlock, run: (r: RequestRecord | null) => Reply): Reply {
     if (c.request === null) return run(null)
     const { scope, key, lowest, knownMs } = c.request
     const { principal } = c
     this.raise(principal, c.request)
     const { request: _token, principal: _who, ...rest } = c
-    const parameters = JSON.stringify({ slots: 1, ...rest, waitMs: 0 })
+    const spec = c.op === OP.quotaSet ? quotaFields(c.spec) : undefined
+    const parameters = JSON.stringify({ slots: 1, ...rest, spec, waitMs: 0, waitForever: undefined })
     const known = this.find(principal, scope, key)
     if (known !== undefined) {
       if (known.parameters !== null && known.parameters !== parameters) return errorReply('IDEMPOTENCY_MISMATCH')
+      if (known.outcome.kind === 'quota')
+        return { code: OK, fields: ['durationMs' in c ? this.suspendedMs(c) : known.outcome.version, true] }
       return this.replay(c.name, known) ?? run(known)
     }
     const answered = typeof key === 'number' && key < Math.max(lowest, this.lowest(principal, scope))
@@ -259,14 +281,15 @@ export class Model extends ModelGrants {
       this.recordOutcome(r, { kind: 'granted', token: g.token })
       return { code: OK, fields: [g.token, g.ttlMs, g.ttlMs, false, g.holder, this.timeMs, ...slotFields(g)] }
     }
-    const deadlineMs = r?.outcome.kind === 'evicted' ? r.outcome.deadlineMs : this.timeMs + c.waitMs
+    const evicted = r?.outcome.kind === 'evicted' ? r.outcome : null
+    const deadlineMs = evicted?.deadlineMs ?? (c.waitForever ? FOREVER : this.timeMs + c.waitMs)
     if (deadlineMs <= this.timeMs) {
       this.recordOutcome(r, { kind: 'held', ...blocked })
       return this.held(blocked, false)
     }
     if (this.queueOf(c.name).length >= this.limits.waitersPerNameMax) return errorReply('LIMIT_REACHED')
-    const id = ++this.waiterIds
-    const sinceS = r?.outcome.kind === 'evicted' ? r.outcome.sinceS : this.startTimeS
+    const id = evicted?.deadlineMs === FOREVER ? evicted.waiter : ++this.waiterIds
+    const sinceS = evicted?.sinceS ?? this.startTimeS
     this.waiting.push({ id, command: c, deadlineMs, member: this.entry.member, lostMs: null, sinceS })
     this.recordOutcome(r, { kind: 'queued', waiter: id })
     return { code: QUEUED, fields: [id] }
