@@ -58,7 +58,11 @@ function parsePollMs({ headers }: FastifyRequest): number | null {
   if (header === undefined) return null
   if (headers['idempotency-key'] !== undefined || headers['leasehold-sequence'] !== undefined)
     return parseInteger(header, 'Leasehold-Poll-Ms', 1, LIMITS.waitMsMax)
-  throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Poll-Ms: also send an Idempotency-Key, to keep your place')
+  throw new ProtocolError(
+    'INVALID_ARGUMENT',
+    'Leasehold-Poll-Ms: also send an Idempotency-Key, or for an acquire a Leasehold-Sequence, to keep your place. ' +
+      'If you sent one, a proxy has removed it',
+  )
 }
 
 function submit({ pending }: Context, request: FastifyRequest, operation: Operation): Promise<CommandResult | null> {

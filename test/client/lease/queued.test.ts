@@ -1,5 +1,5 @@
 /** Once a request has been queued, no later rejection may make the client report it as not executed. */
-import { OP, QUEUED } from '@leasehold/protocol'
+import { OFFERED, OP, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received, requestTokenOf } from '../support/fake.js'
@@ -36,5 +36,19 @@ t.test('a request rejected after QUEUED is retried, and never reported as not ex
     t.same([(await world.time.until(failed)).executed, world.got(OP.cancelWait).length], ['unknown', 1], code)
     t.ok(last().attempt > 1)
     await world.time.until(client.close())
+  }
+})
+
+t.test('an offer that is missed as the wait ends is not reported as a lack of renewals', async (t) => {
+  const expired = error('LEASE_LOST', 7, 'expired')
+  const offer: Answer = [OFFERED, 7, 3_000, 10_000, false]
+  for (const [code, ...fields] of [expired, offer]) {
+    const world = new FakeWorld()
+    world.answer = ({ op }) => (op === OP.acquire ? [QUEUED, 5] : expired)
+    const failed = failure(world.client().acquire('n', { wait: '1s' }))
+    await world.time.advance(1_100)
+    const { connection, id, attempt } = world.got(OP.acquire)[0]!
+    connection.reply([id, attempt, code, fields])
+    t.match(await world.time.until(failed), { code: 'LEASE_LOST', message: /expired\. It was only offered/ })
   }
 })
