@@ -162,7 +162,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     streams,
     keepStandby: (forMs, stepMs) => connections.keepStandby(forMs, stepMs),
     expiryPoller: new ExpiryPoller(clocks, timeline),
-    activeWork: new ActiveWork(clocks),
+    activeWork: new ActiveWork(),
     turns: new EventLoopTurns(clocks, grants),
     closing: new AbortController(),
     warnedOptions: new Set(),

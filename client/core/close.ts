@@ -17,7 +17,7 @@ const RENEWALS_PER_TTL = 4
 
 /** `closeFeatures` closes quotas and pools while the connection is still open. */
 export async function closeCore(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
-  const { activeWork, calls, closing, connections, grants, streams, wheel } = core
+  const { activeWork, calls, clocks, closing, connections, grants, streams, wheel } = core
   const releases = new Set<Promise<void>>()
   const releaseLater = (grant: Grant): void => {
     const released: Promise<void> = releaseAfterWork(core, grant).then(() => void releases.delete(released))
@@ -44,7 +44,11 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
   wheel.start(timeout, releasing ? CLOSE_RELEASE_MS : CLOSE_MS)
   await closeFeatures()
   while (!late && requests().length > 0) await Promise.race([Promise.all(requests()), expired])
+  // The caller of a call that has just ended may clean up a few microtasks later, as when it cancels an unclaimed offer.
+  const cleanUp = (): Promise<void> => Promise.race([new Promise<void>((resolve) => clocks.soon(resolve)), expired])
+  const hadCalls = calls.size > 0
   calls.close(false)
+  if (hadCalls) await cleanUp()
   const hasCalls = (): boolean => (connections.open || releasing) && calls.size > 0
   const idle = (): Promise<void> => new Promise((resolve) => (calls.onIdle = resolve))
   // Without `release`, the only drains are those of handovers, which may still complete.
@@ -55,6 +59,7 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
     calls.setWaiter(timeout, true)
     await Promise.race([pending.length > 0 ? Promise.all(pending) : idle(), expired])
     calls.setWaiter(timeout, false)
+    await cleanUp()
   }
   calls.close(true)
   activeWork.abandon()

@@ -6,17 +6,19 @@
  * two, and drains of one lease end in the order in which they began.
  */
 
-import type { Clocks } from '../time/clocks.js'
-import { type Candidate, findCallers } from './callers.js'
+import type { Candidate } from './callers.js'
 
-/** How often a caller checks whether the work that it waits for is in turn waiting for that caller. */
-const DEADLOCK_CHECK_MS = 100
 const NO_TASKS: ReadonlySet<Task> = new Set()
 
 /** One piece of running work. */
-export interface Task extends Candidate {
-  /** Aborts the work's signal. Only for `withLease()` and `lead()`, whose work may run until then. */
-  readonly interrupt: ((reason: Error) => void) | null
+export interface Task {
+  /** Set for the function of `withLease()` or a round of `lead()`, and null for `run()` and `hold()`. */
+  readonly main: MainWork | null
+}
+
+export interface MainWork extends Candidate {
+  /** Aborts the work's signal. Such work may run until then. */
+  interrupt(reason: Error): void
 }
 
 export interface DrainOptions {
@@ -35,14 +37,9 @@ interface Drain extends DrainOptions {
 }
 
 export class ActiveWork {
-  readonly #clocks: Clocks
   readonly #tasks = new Map<number, Set<Task>>()
   /** Never has an empty set. */
   readonly #drains = new Map<number, Set<Drain>>()
-
-  constructor(clocks: Clocks) {
-    this.#clocks = clocks
-  }
 
   /** The caller must have checked that the lease is not draining. */
   enter(token: number, task: Task): void {
@@ -71,7 +68,7 @@ export class ActiveWork {
   /** Adds a drain, which does nothing until `advance` is called. Returns a function that ends it early. */
   drain(token: number, options: DrainOptions): () => void {
     const tasks = new Set(this.tasksOf(token))
-    const uninterruptible = [...tasks].filter(({ interrupt }) => interrupt === null).length
+    const uninterruptible = [...tasks].filter(({ main }) => main === null).length
     const drain: Drain = { ...options, tasks, uninterruptible, waiters: [] }
     this.#drains.set(token, (this.#drains.get(token) ?? new Set<Drain>()).add(drain))
     return () => this.#end(token, drain)
@@ -81,12 +78,12 @@ export class ActiveWork {
   advance(token: number, done: readonly Task[] = []): void {
     const drains = [...(this.#drains.get(token) ?? [])]
     for (const drain of drains) {
-      for (const task of done) if (drain.tasks.delete(task) && task.interrupt === null) drain.uninterruptible--
+      for (const task of done) if (drain.tasks.delete(task) && task.main === null) drain.uninterruptible--
     }
     for (const drain of drains) {
       if (drain.tasks.size === 0) this.#end(token, drain)
       else if (drain.uninterruptible === 0 && drain.interruption !== undefined)
-        for (const task of [...drain.tasks]) task.interrupt!(drain.interruption())
+        for (const task of [...drain.tasks]) task.main!.interrupt(drain.interruption())
     }
   }
 
@@ -99,33 +96,6 @@ export class ActiveWork {
   drainEnded(token: number): Promise<void> {
     const [oldest] = this.#drains.get(token)!
     return new Promise((resolve) => oldest!.waiters.push(resolve))
-  }
-
-  /**
-   * Settles like `result`, which depends on the lease's drains. Work that awaits the returned promise would deadlock
-   * with them, so they stop waiting for it.
-   */
-  async waitFor<T>(token: number, result: Promise<T>): Promise<T> {
-    let settled = false
-    let wake = (): void => {}
-    const onSettled = (): void => {
-      settled = true
-      wake()
-    }
-    result.then(onSettled, onSettled)
-    for (let checks = 0; !settled && this.isDraining(token); checks++) {
-      await new Promise<void>((resolve) => {
-        const timer = checks === 0 ? null : this.#clocks.after(DEADLOCK_CHECK_MS, resolve)
-        if (timer === null) this.#clocks.soon(resolve)
-        wake = () => {
-          timer?.cancel()
-          resolve()
-        }
-      })
-      const waiting = findCallers([...this.tasksOf(token)])
-      if (waiting.length > 0) this.advance(token, waiting)
-    }
-    return result
   }
 
   #end(token: number, drain: Drain): void {

@@ -1,5 +1,5 @@
 /**
- * Finds the work that has called or is awaiting the current function, in V8's async stack trace.
+ * Finds the work that has called the current function, directly or through `await`, in V8's async stack trace.
  *
  * `AsyncLocalStorage` cannot do this. A signal handler or timer that the work registers inherits its store, although the
  * work continues beside it, and before Node.js 24 an active store slows every promise in the process. A stack trace costs
@@ -11,30 +11,21 @@ const FRAME_PREFIX = 'leaseholdWork'
 const FRAMES_MAX = 1_000
 
 export interface Candidate {
-  /** The function that calls and awaits the work. Null if there is none. */
-  readonly frame: (() => unknown) | null
-  /**
-   * The function given to `withLease()` or `lead()`, to recognize it if it was compiled to a generator. Work without one
-   * is no caller if it awaits through `Promise.all`, `allSettled` or `any`, whose other branches are still running.
-   */
-  readonly source?: object | undefined
+  /** The function that calls and awaits the work. */
+  readonly frame: () => unknown
+  /** The application's function, to recognize it if it was compiled to a generator. */
+  readonly source: object
 }
 
-/** The candidates whose `frame` is on the stack or awaits a function that is, or whose generator is on the stack. */
-export function findCallers<T extends Candidate>(candidates: readonly T[]): T[] {
-  const named = [...new Set(candidates)].filter(({ frame }) => frame !== null)
-  if (named.length === 0) return []
+/** For each candidate, whether its `frame` is on the stack or awaits a function that is, or its generator is running. */
+export function areCallers(candidates: readonly Candidate[]): boolean[] {
+  if (candidates.length === 0) return []
   // A stack trace identifies a strict function only by its name.
-  for (const [index, { frame }] of named.entries()) rename(frame!, `${FRAME_PREFIX}${index}`)
+  for (const [index, { frame }] of candidates.entries()) rename(frame, `${FRAME_PREFIX}${index}`)
   const sites = captureStack()
   const names = sites.map((site) => site.getFunctionName())
-  const forkAt = sites.findIndex((site) => site.getPromiseIndex() !== null)
-  for (const { frame } of named) rename(frame!, 'frame')
-  return named.filter(({ source }, index) => {
-    const at = names.indexOf(`${FRAME_PREFIX}${index}`)
-    if (source !== undefined) return at >= 0 || isRunning(source, sites)
-    return at >= 0 && (forkAt < 0 || at < forkAt)
-  })
+  for (const { frame } of candidates) rename(frame, 'frame')
+  return candidates.map(({ source }, index) => names.includes(`${FRAME_PREFIX}${index}`) || isRunning(source, sites))
 }
 
 /**

@@ -11,7 +11,7 @@ import { currentContext } from '../util/context.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
 import { BoundedRenewal } from './bounded-renewal.js'
-import { findCallers } from './callers.js'
+import { areCallers } from './callers.js'
 import type { Grant } from './grant.js'
 import type { WorkDeps } from './with-lease.js'
 
@@ -90,7 +90,9 @@ export function drainForHandover(
 
 /** The work of `withLease()` or `lead()` from which the current function was called. A handover does not wait for it. */
 export function callingWork({ activeWork }: WorkDeps, { info }: Grant): Task[] {
-  return findCallers([...activeWork.tasksOf(info.token)].filter(isMainWork))
+  const tasks = [...activeWork.tasksOf(info.token)].filter(isMainWork)
+  const isCaller = areCallers(tasks.map(({ main }) => main!))
+  return tasks.filter((_, index) => isCaller[index])
 }
 
-const isMainWork = ({ interrupt }: Task): boolean => interrupt !== null
+const isMainWork = ({ main }: Task): boolean => main !== null

@@ -241,7 +241,7 @@ export class Lease implements AsyncDisposable {
    */
   hold(): Disposable {
     this.#checkOpen()
-    const task: Task = { frame: null, interrupt: null }
+    const task: Task = { main: null }
     this.#deps.activeWork.enter(this.token, task)
     return { [Symbol.dispose]: () => this.#deps.activeWork.leave(this.token, task) }
   }
@@ -265,12 +265,11 @@ export class Lease implements AsyncDisposable {
       throwIfLost([grant])
       return result
     }
-    const frame = async (): Promise<T> => await work(this.lostSignal())
-    const task: Task = { frame, interrupt: null }
+    const task: Task = { main: null }
     this.#deps.activeWork.enter(this.token, task)
     const unsubscribe = onAbort(grant.lossSignal(), () => warnIfExpired(this.#deps, grant))
     try {
-      return await frame()
+      return await work(this.lostSignal())
     } finally {
       grant.remainingMs()
       unsubscribe()
@@ -362,7 +361,7 @@ export class Lease implements AsyncDisposable {
    * call during a handover joins the first, and its options are ignored.
    *
    * The work of `withLease()`, `withLeases()` or a round of `lead()` is in flight too. Its signal aborts once all other
-   * work has stopped. The handover does not wait for that work if it is the caller, nor for a `run()` that awaits it.
+   * work has stopped. The handover does not wait for that work if it is the caller.
    *
    * @returns True if all work had stopped in time.
    * @throws {@link LeaseholdError} `ABORTED` if `signal` aborts during the wait, in which case the lease is kept and
@@ -377,8 +376,7 @@ export class Lease implements AsyncDisposable {
     const { activeWork } = this.#deps
     const joined = this.#handover
     if (joined !== null) activeWork.advance(this.token, callingWork(this.#deps, this.#grant))
-    const result = joined ?? this.#startHandover(checkHandover(this.#deps, options))
-    return await activeWork.waitFor(this.token, result)
+    return joined ?? this.#startHandover(checkHandover(this.#deps, options))
   }
 
   #startHandover(args: HandoverArgs): Promise<boolean> {

@@ -43,11 +43,8 @@ export async function runWork<T>(
     stop.abort(reason)
   }
   const frame = async (): Promise<T> => await work(stop.signal)
-  const task: Task = {
-    frame,
-    source: main,
-    interrupt: main !== undefined ? (reason) => context.runInAsyncScope(() => lose(reason)) : null,
-  }
+  const interrupt = (reason: Error): void => context.runInAsyncScope(() => lose(reason))
+  const task: Task = { main: main === undefined ? null : { frame, source: main, interrupt } }
   for (const grant of grants) {
     const ended = () => {
       warnIfExpired(deps, grant)

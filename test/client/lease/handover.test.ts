@@ -36,22 +36,19 @@ t.test('a handover from inside the work does not wait for that work', async (t) 
     await null
     return depth === 0 ? lease.handover() : await helper(lease, depth - 1)
   }
-  const callers: Record<string, (lease: Lease, time: TestTime) => unknown> = {
+  const callers: Record<string, (lease: Lease) => unknown> = {
     awaited: async (lease) => t.same([await lease.handover(), await lease.handover()], [true, true]),
     'not awaited': (lease) => void lease.handover(),
     'deep in helpers': (lease) => helper(lease, 30),
     'in Promise.all': (lease) => Promise.all([helper(lease, 1), null]),
     'in then()': (lease) => Promise.resolve().then(() => lease.handover()),
-    'in a nested run()': (lease) => lease.run(() => helper(lease, 1)),
-    'in a callback that the work waits for': (lease, time) =>
-      new Promise((resolve) => time.after(0, () => lease.handover().then(resolve))),
   }
   for (const [form, start] of Object.entries(FORMS)) {
     for (const [name, call] of Object.entries(callers)) {
       const released = await releaseTime((client, time) =>
         start(client, async (lease) => {
           await sleep(time, 100)
-          await call(lease, time)
+          await call(lease)
           await sleep(time, 500)
         }),
       )

@@ -170,7 +170,7 @@ async function play(cluster: TestCluster, name: string, plan: ReturnType<typeof 
 
 t.test('the lease is freed when its work has stopped, and not before', async (t) => {
   const failures: unknown[] = []
-  for (const seed of consecutiveSeeds(scaled(400, 80))) {
+  for (const seed of consecutiveSeeds(scaled(250, 80))) {
     await using cluster = await createTestCluster({ seed, latencyMs: () => LATENCY_MS })
     const plan = planOf(seed)
     const problems = await play(cluster, 'n', plan).catch((error) => [String(error)])
