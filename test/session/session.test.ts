@@ -193,7 +193,7 @@ t.test('a client that does not read is paused, then dropped', async (t) => {
 t.test(
   'a session is rejected if its handshake is late, the session limit is reached, or the member drains',
   async (t) => {
-    const { sessions, clock, intake } = setup(t, {}, { sessionsMax: 2 })
+    const { sessions, clock, intake } = setup(t, {}, { sessionsMax: 2, slowClientMs: 5_000 })
     const slow = new Peer(sessions, null)
     const prompt = new Peer(sessions)
     clock.advance(4_000)
@@ -202,6 +202,8 @@ t.test(
     t.equal(third.closedWith, 1013)
     t.match(third.refused, { code: ERRORS.LIMIT_REACHED.wire })
     clock.advance(7_000)
+    t.equal(slow.closedWith, null, 'its process may be busy')
+    clock.advance(5_000)
     t.equal(slow.closedWith, 1013)
     t.match(
       slow.refused,
