@@ -12,7 +12,7 @@ export const CHECKS_PER_TTL = 16
  */
 const STEPS_LEFT = 10
 /** With fewer blocking steps in a TTL, a few failed dials in a row would cost the lease. */
-const STANDBY_BELOW_STEPS = 32
+const STANDBY_BELOW_STEPS = 40
 
 export interface BusyRenewalDeps {
   readonly wheel: TimerWheel

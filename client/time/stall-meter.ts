@@ -12,7 +12,7 @@ const TICKS_PER_TTL = 64
 /** The most that is missed of a stall, as a share of the TTL. */
 export const MISSED_SHARE = 2 / TICKS_PER_TTL
 /** A timer that is this late was delayed by a stall. */
-const LATE_MS = 5
+const LATE_MS = 2
 /** Older stalls are forgotten. */
 const STALLS_MAX = 128
 /** A stall is expected to recur for this many times its length. */
@@ -136,8 +136,10 @@ export class StallMeter {
 
   readonly #tick = (): void => {
     const nowMs = this.#clocks.monotonicMs()
-    this.record(this.#dueMs, nowMs)
+    const stalled = this.record(this.#dueMs, nowMs)
     for (const [ttlMs, untilMs] of this.#untilMs) if (untilMs <= nowMs) this.#untilMs.delete(ttlMs)
-    this.#arm(nowMs, nowMs + Math.min(...this.#untilMs.keys()) / TICKS_PER_TTL)
+    const tickMs = Math.min(...this.#untilMs.keys()) / TICKS_PER_TTL
+    // Another stall may follow at once, and is then measured in full.
+    this.#arm(nowMs, nowMs + (stalled && this.#untilMs.size > 0 ? 1 : tickMs))
   }
 }

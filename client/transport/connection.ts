@@ -35,7 +35,7 @@ const CLOSE_MS = 1_000
 /** The stalls of this process that a handshake's timeout leaves out. Each step of a handshake may wait for one. */
 export const HANDSHAKE_STALLS_MAX = 16
 /** The same for a reply that is one round trip away. It arrives during a stall, unless the machine itself is paused. */
-const REPLY_STALLS_MAX = 2
+const REPLY_STALLS_MAX = 1
 
 /** The part of the client's environment that connections use. */
 export interface TransportEnvironment {

@@ -52,8 +52,9 @@ for (const ttlMs of [2_000, 40_000]) {
     let waiting = true
     void client.acquire('other', { wait: '1h' }).finally(() => (waiting = false))
     let working = true
-    const held = client.withLease('n', { ttl: ttlMs, renewFor: '1h' }, async () => {
+    const held = client.withLease('n', { ttl: ttlMs, renewFor: '1h' }, async (lease) => {
       while (working) await process.step(ttlMs / 10)
+      lease.assert()
     })
     held.catch(() => {})
     await cluster.advance(0.53 * ttlMs)

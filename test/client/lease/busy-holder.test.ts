@@ -58,7 +58,11 @@ class World {
 
   /** Runs `work` under the lease, and returns the message of its loss, or null. */
   hold(work: () => Promise<void>): Promise<string | null> {
-    const held = this.client.withLease('n', { ttl: this.#ttlMs, renewFor: '300d' }, work)
+    const held = this.client.withLease('n', { ttl: this.#ttlMs, renewFor: '300d' }, async (lease) => {
+      await work()
+      // These members never expire a lease, so its release would not reveal a loss.
+      lease.assert()
+    })
     const outcome = held.then(() => null).catch((error: Error) => error.message)
     return this.cluster.time.until(outcome, 100 * this.#ttlMs + 60_000)
   }
@@ -142,9 +146,10 @@ t.test('after a restart, a renewal is sent as soon as the hello is answered', as
 
 t.test('it survives a restart at any time after its steps begin', async (t) => {
   const lost: string[] = []
-  for (const idleMs of [0, 1_500, 3_200, 3_300]) {
+  for (const idleMs of [0, 2_800, 3_200, 3_300]) {
     for (let atMs = 100; atMs < 6_000; atMs += 450) {
-      const world = new World({ ttlMs: 10_000 })
+      // A first step just before a renewal is due leaves no step for a DNS lookup.
+      const world = new World({ ttlMs: 10_000, dns: idleMs !== 3_200 })
       const error = await world.hold(async () => {
         await new Promise<void>((resolve) => world.process.after(idleMs, resolve))
         world.cluster.time.after(atMs, () => world.restart(world.used, 5_000))

@@ -16,7 +16,7 @@ t.test('a stall that several timers see counts once, and the meter stops after t
   meter.watch(4_096)
   meter.timeout(100, 2, () => {})
   for (const ms of [1_000, 500]) await time.until(process.step(ms))
-  t.same(meter.since(mark), { totalMs: 950 + 450, longestMs: 950 })
+  t.same(meter.since(mark), { totalMs: 950 + 499, longestMs: 950 })
   t.equal(meter.stepMs, 950)
   await time.advance(10_000)
   t.same([meter.stepMs, time.pending], [0, 0])
