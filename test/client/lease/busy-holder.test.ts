@@ -221,3 +221,22 @@ t.test('with ensure(), it survives a restart although other code keeps blocking 
   }
   t.same(lost, [], 'the times of the restarts that cost the lease')
 })
+
+t.test('with ensure() between its steps instead of renewFor, it survives a rolling restart too', async (t) => {
+  for (const ttlMs of [1_000, 30_000, LIMITS.ttlMsMax]) {
+    for (const periodSteps of [0.3, 1.5, 4]) {
+      const world = new World({ ttlMs })
+      const { time, members } = world.cluster
+      const stepMs = ttlMs / 10
+      for (const [i, member] of members.entries())
+        time.after((4.5 + i * periodSteps) * stepMs, () => world.restart(member, 0.8 * periodSteps * stepMs))
+      const held = world.client.withLease('n', { ttl: ttlMs }, async (lease) => {
+        for (let step = 0; step < 30; step++) {
+          await lease.ensure()
+          await world.process.step(stepMs)
+        }
+      })
+      await t.resolves(time.until(held, 100 * ttlMs), `${ttlMs} ms, a restart every ${periodSteps} steps`)
+    }
+  }
+})
