@@ -50,6 +50,13 @@ export const checkerMutants: readonly Mutant[] = [
     tests: ['test/simulation/checkers.long.ts'],
   },
   {
+    name: 'simulation: renewFor renews only once',
+    violates: 'on a healthy cluster, a holder that keeps working loses no lease',
+    find: 'if (dueInMs <= 0 && grant.renewal === null) {',
+    replace: 'if (dueInMs <= 0 && this.#renewal === null) {',
+    ...RAFT_SIMULATION,
+  },
+  {
     name: 'simulation: a vote is sent before its sync',
     violates: 'a leader has the durable votes of a quorum',
     find: 'if (this.#store.staged) this.#flushes.start(write)',

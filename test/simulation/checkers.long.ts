@@ -7,19 +7,22 @@ import { checkMachineHistory } from './machine-history.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { EVERY_KIND_SEEDS, replayCommand, report, runSeed, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
-/** A seed whose history is short and quick to check. */
-const SHORT_HISTORY_SEED = 2
+/** A seed of one member, which is quick to simulate. */
+const QUICK_SEED = 192
+const HISTORY_LINES = 400
 const STEPS_MAX = 200_000
 
-const simulated = runSeed(SHORT_HISTORY_SEED, { engine: 'raft', sizes: SIZES, twice: false, history: true })
+const simulated = runSeed(QUICK_SEED, { engine: 'raft', sizes: SIZES, twice: false, history: true })
 
 t.test('the history check rejects a successful renewal after a release', async (t) => {
-  const { history, violation } = await simulated
+  const { history: whole, violation } = await simulated
   t.equal(violation, null)
+  // To reject a history, the search must try every order, which is quick only for a short one.
+  const history = `${whole.split('\n', HISTORY_LINES).join('\n')}\n`
   t.equal(checkHistory(history, STEPS_MAX).nonLinearizable, null)
   const released = history.split('\n').find((line) => /"type":"invoke".*"f":"release"/.test(line))!
   const { key, value, time } = JSON.parse(released)
-  // By the end of the run this fencing token is invalid, whatever else happened.
+  // By the end of these lines this fencing token is invalid, whatever else happened.
   const late = history.trimEnd().split('\n').at(-1)!
   const { time: endMs } = JSON.parse(late)
   t.ok(endMs > time)
@@ -42,7 +45,17 @@ t.test('a run fails if a fault kind never occurred, or too many histories got no
   ): readonly string[] => {
     const summary = new Summary('raft')
     const injected = new Map(kinds.map((kind) => [kind, 1]))
-    const given = { injected, names: 100, undecided, admitted, admittedByKey: admitted, maps: admitted }
+    const progress = { calls: 1, steps: 1, busySteps: 1, restartSteps: 1, closes: 1 }
+    const given = {
+      injected,
+      progress,
+      handovers: 1,
+      names: 100,
+      undecided,
+      admitted,
+      admittedByKey: admitted,
+      maps: admitted,
+    }
     for (let i = 0; i < seeds; i++) summary.add({ ...one, history, ...given })
     return summary.coverageGaps
   }
@@ -57,6 +70,10 @@ t.test('a run fails if a fault kind never occurred, or too many histories got no
     'no pool map was read',
     'no quota admitted anything',
   ])
+  const idle = new Summary('raft')
+  idle.add({ ...one, history, handovers: 0, progress: { ...one.progress, busySteps: 0 } })
+  t.ok(idle.allGaps.includes('progress was never checked for busySteps'))
+  t.ok(idle.allGaps.includes('no handover waited for work'))
   t.same(summarize(EVERY_KIND_SEEDS - 1, [], 100), [], 'short runs are exempt')
 })
 

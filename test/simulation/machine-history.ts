@@ -7,7 +7,7 @@ import { fencingToken, OFFERED, OK, OP, QUEUED, WAITING } from '@leasehold/proto
 import { checkLeaseEvents } from '../linearizability/lease-events.js'
 import type { SlotTerms } from '../linearizability/slot-rule.js'
 import { acquire, Driver, release, renew, request, revoke, transfer } from '../machine/driver.js'
-import { grantOf } from '../support/replies.js'
+import { grantOf, liveTokens } from '../support/replies.js'
 import { ClientHistory, checkHistory } from './checkers/history.js'
 import { Prng } from './env/prng.js'
 import { Scheduler } from './env/scheduler.js'
@@ -76,7 +76,7 @@ export function checkMachineHistory(seed: number): { violations: string[]; holde
     onReply(call, applied.replies[0]!)
     for (const { waiter, reply } of applied.settled) onReply(waiting.get(waiter)!, reply)
     holdersMax = Math.max(holdersMax, driver.machine.holders(NAME).length)
-    if (rng.chance(0.3)) history.recordRead(NAME, ++scheduler.nowMs, driver.machine.lease(NAME))
+    if (rng.chance(0.3)) history.recordRead(NAME, ++scheduler.nowMs, liveTokens(driver.machine.lease(NAME)))
   }
   const { nonLinearizable, undecided } = checkHistory(history.lines(), STEPS_MAX)
   const violations = checkLeaseEvents(events, terms)

@@ -7,9 +7,12 @@ import { FAULTS, type FaultKind, INDIRECT_FAULTS, MULTI_MEMBER_FAULTS } from './
 
 export interface Plan {
   readonly members: number
-  readonly clients: number
-  /** Concurrent workload loops per client. */
+  /** Applications that contend for leases through the shipped client. */
+  readonly contenders: number
+  /** Concurrent workload loops per contender. */
   readonly loopsPerClient: number
+  /** Durations of the phases without cluster faults, before and after the faults, in true time. */
+  readonly calmMs: readonly [before: number, after: number]
   /** Duration of the fault injection phase, in true time. */
   readonly faultyMs: number
   readonly faults: readonly FaultKind[]
@@ -25,6 +28,7 @@ export interface Plan {
 }
 
 const SIMULATED_MS = 120_000
+const CALM_MS = [40_000, 10_000] as const
 
 interface Intensity {
   readonly faultIntervalMs: readonly [min: number, max: number]
@@ -40,7 +44,8 @@ const INTENSITIES: Readonly<Record<EngineName, Intensity>> = {
 
 /** Leases only keep the cluster busy here, and the scenario moves one wall clock itself. */
 export function forAllowances(plan: Plan): Plan {
-  return { ...plan, clients: 3, loopsPerClient: 1, faults: plan.faults.filter((kind) => kind !== 'wall clock jump') }
+  const faults = plan.faults.filter((kind) => kind !== 'wall clock jump')
+  return { ...plan, contenders: 1, loopsPerClient: 1, calmMs: [0, 0], faults }
 }
 
 export function createPlan(rng: Prng, sizes: readonly number[], engine: EngineName): Plan {
@@ -52,8 +57,9 @@ export function createPlan(rng: Prng, sizes: readonly number[], engine: EngineNa
   const enabled = possible.filter(() => rng.chance(0.65))
   const plan: Plan = {
     members,
-    clients: 4 + rng.int(5),
+    contenders: 2 + rng.int(5),
     loopsPerClient: rng.pick(INTENSITIES[engine].loopsPerClient),
+    calmMs: CALM_MS,
     faultyMs: SIMULATED_MS,
     faults: enabled.length > 0 ? enabled : possible,
     faultIntervalMs: rng.between(...INTENSITIES[engine].faultIntervalMs),

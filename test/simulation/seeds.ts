@@ -1,5 +1,6 @@
 /** Runs seeds and summarizes them: failures, replay commands and fault counts. */
 import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowance-checker.js'
+import { NO_PROGRESS, type ProgressCounts } from './checkers/progress.js'
 import type { EngineName } from './engines/engine.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { type Outcome, type SimulationOptions, simulate } from './simulation.js'
@@ -15,6 +16,7 @@ const UNDECIDED_SHARE_MAX = 0.01
 /** Below this many seeds a looser share applies, because a few hard histories may cluster by chance. */
 export const WHOLE_RUN_SEEDS = 200
 const UNDECIDED_SHARE_MAX_SHORT_RUN = 0.03
+const PROGRESS_KEYS = Object.keys(NO_PROGRESS) as (keyof ProgressCounts)[]
 const EVENTS_SHOWN = 25
 const EXAMPLES_MAX = 3
 
@@ -74,6 +76,9 @@ export class Summary {
   admittedByKey = 0
   maps = 0
   sharedSeen = 0
+  handovers = 0
+  healthyMs = 0
+  readonly progress: ProgressCounts = { ...NO_PROGRESS }
   names = 0
   undecided = 0
   /** Null outside the allowance scenario. */
@@ -96,6 +101,9 @@ export class Summary {
     this.admittedByKey += outcome.admittedByKey
     this.maps += outcome.maps
     this.sharedSeen += outcome.sharedSeen
+    this.handovers += outcome.handovers
+    this.healthyMs += outcome.healthyMs
+    for (const key of PROGRESS_KEYS) this.progress[key] += outcome.progress[key]
     this.names += outcome.names
     this.undecided += outcome.undecided
     if (outcome.allowances) this.allowances = addCounts(this.allowances ?? NO_ALLOWANCE_COUNTS, outcome.allowances)
@@ -123,6 +131,8 @@ export class Summary {
     const shareMax = seeds < WHOLE_RUN_SEEDS ? UNDECIDED_SHARE_MAX_SHORT_RUN : UNDECIDED_SHARE_MAX
     if (this.admittedByKey === 0) gaps.push('no per-key quota admitted anything')
     if (this.sharedSeen === 0) gaps.push('no lease had two holders at once')
+    if (this.handovers === 0) gaps.push('no handover waited for work')
+    for (const key of PROGRESS_KEYS) if (this.progress[key] === 0) gaps.push(`progress was never checked for ${key}`)
     if (this.maps === 0) gaps.push('no pool map was read')
     if (this.admitted === 0) gaps.push('no quota admitted anything')
     if (this.undecided <= shareMax * this.names) return gaps
@@ -131,7 +141,10 @@ export class Summary {
 
   lines(): string[] {
     const hours = (this.simulatedMs / 3_600_000).toFixed(1)
+    const { calls, steps, busySteps, restartSteps, closes } = this.progress
     const workloads = [
+      `healthy for ${Math.round((100 * this.healthyMs) / this.simulatedMs)}% of the time, with ${calls} calls, ${closes} closes that freed leases, and ${steps} steps of work (${busySteps} in busy processes, ${restartSteps} during restarts)`,
+      `${this.handovers} handovers waited for running work`,
       `${this.admitted} tokens admitted by quotas, within the bound in every seed that passed`,
       `${this.admittedByKey} tokens admitted by per-key quotas, with no light key denied`,
       `${this.maps} pool maps read, with identical content for each version`,

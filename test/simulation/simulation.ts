@@ -1,39 +1,47 @@
 /**
- * One seeded simulation. Members and clients run while faults are injected. Then all faults are healed, every request
- * must complete, and all members must converge.
+ * One seeded simulation. Members and applications run, first on a healthy cluster and then while faults are injected.
+ * Then all faults are healed, every request must complete, and all members must converge.
  */
 
-import { type ChainedEvent, historySeq } from '@leasehold/protocol'
-import { countEvents } from '@leasehold/server/storage'
+import type { HistoryEvent } from '@leasehold/protocol'
 import { LOG_LIMITS } from '#server/log/index.js'
 import { type AllowanceCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowance-checker.js'
 import { PoolOracle } from '../machine/model/pools.js'
 import { VirtualNetwork } from '../support/virtual-network.js'
-import { CommittedLog, type WatchedMachine } from './checkers/committed-log.js'
-import { digestTables } from './checkers/digest.js'
+import { CommittedLog } from './checkers/committed-log.js'
+import { checkConvergence } from './checkers/convergence.js'
 import { ExpiryChecker } from './checkers/expiry.js'
+import { ClusterHealth, SETTLE_MS } from './checkers/health.js'
 import { ClientHistory, checkHistory } from './checkers/history.js'
 import { Invariants, type Violation } from './checkers/invariant.js'
 import { LeadershipChecker } from './checkers/leadership.js'
 import { LivenessTracker, SAMPLE_EVERY_MS, type Times } from './checkers/liveness.js'
 import { MutualExclusionChecker } from './checkers/mutual-exclusion.js'
+import { ProgressChecker, type ProgressCounts } from './checkers/progress.js'
+import type { ReplyCheckerDeps } from './checkers/replies.js'
+import { RunningWorkChecker } from './checkers/running-work.js'
 import type { Engine, EngineDeps, EngineName } from './engines/engine.js'
 import { EtcdEngine } from './engines/etcd-engine.js'
 import { RaftEngine } from './engines/raft-engine.js'
+import { ClientLinks } from './env/client-links.js'
 import { Connection, type ConnectionDeps, type ConnectionListener, read } from './env/connection.js'
-import { describeMember } from './env/describe-member.js'
+import { describeMembers } from './env/describe-member.js'
 import { Member } from './env/member.js'
 import { Prng } from './env/prng.js'
 import { Scheduler } from './env/scheduler.js'
 import { Trace } from './env/trace.js'
+import { injectApplicationFaults } from './nemesis/application-faults.js'
 import type { FaultCounts, FaultKind } from './nemesis/fault-kinds.js'
-import { Nemesis } from './nemesis/nemesis.js'
+import { type ClientNetwork, Nemesis } from './nemesis/nemesis.js'
+import { rollingRestart } from './nemesis/rolling-restart.js'
 import { createPlan, forAllowances, type Plan } from './plan.js'
 import { AllowanceScenario } from './workload/allowance-scenario.js'
-import { Client, type ClientEnvironment } from './workload/client.js'
-import { NAMES, runLeaseWorkload } from './workload/lease-workload.js'
+import type { Application } from './workload/application.js'
+import { createLeaseApplications, NAMES } from './workload/lease-workload.js'
+import { misbehave } from './workload/misbehavior.js'
 import { PoolWorkload } from './workload/pool-workload.js'
 import { QuotaWorkload } from './workload/quota-workload.js'
+import { StandIn, type StandInDeps } from './workload/stand-in.js'
 
 /** Deadline for a healed cluster to serve again. */
 const RECOVERY_MS_MAX = 5_000
@@ -41,8 +49,13 @@ const RECOVERY_MS_MAX = 5_000
 const PROGRESS_MS_MAX = 300_000
 /** Deadline for clients to finish their work after healing, including waits, leases and lock-delays. */
 const FINISH_MS_MAX = 40_000
-/** Deadline for abandoned leases to expire: longest TTL, lock-delay, watermark hold, time entry and clock error. */
-const EXPIRY_MS_MAX = 6_000 + 1_500 + 1_000 + 500
+/** Deadline for abandoned leases to expire after their TTL: lock-delay, watermark hold, time entry and clock error. */
+const EXPIRY_MS_MAX = 1_500 + 1_000 + 500
+/** The longest TTL of a pool's worker, which also outlasts prefetched tokens. */
+const WORKER_TTL_MS_MAX = 6_000
+const STAND_INS = 2
+/** A run with calm phases must have been healthy for this long. */
+const HEALTHY_MS_MIN = 20_000
 /** Linearizability checker steps per lease name. Few need a tenth of this; any that need more count as undecided. */
 const HISTORY_STEPS_MAX = 200_000
 const READ_EVERY_MS = 60
@@ -67,7 +80,6 @@ export interface Outcome {
   readonly simulatedMs: number
   readonly steps: number
   readonly operations: number
-  readonly completed: number
   readonly executed: number
   readonly entries: number
   /** Quota tokens admitted by shared quotas. */
@@ -81,6 +93,10 @@ export interface Outcome {
   readonly grantsSeen: number
   /** Grants and renewals that a client relied on while another held the same lease. */
   readonly sharedSeen: number
+  /** Handovers that waited for running work. */
+  readonly handovers: number
+  readonly healthyMs: number
+  readonly progress: ProgressCounts
   readonly leaders: number
   readonly injected: FaultCounts
   readonly lastEvents: readonly string[]
@@ -102,16 +118,19 @@ export interface SimulationOptions {
   readonly history?: boolean
 }
 
-class Simulation implements ClientEnvironment {
+class Simulation implements StandInDeps {
   readonly scheduler = new Scheduler()
   readonly trace = new Trace()
   readonly invariants = new Invariants(this.scheduler, this.trace)
   readonly history = new ClientHistory(this.scheduler)
   readonly mutualExclusion = new MutualExclusionChecker(this.scheduler, this.invariants)
+  readonly runningWork = new RunningWorkChecker(this.invariants)
+  readonly health: ClusterHealth
+  readonly progress: ProgressChecker
   readonly plan: Plan
   readonly committedLog: CommittedLog
   readonly members: Member[] = []
-  readonly clients: Client[] = []
+  readonly links = new ClientLinks(this.scheduler, this.members)
   readonly nemesis: Nemesis
   readonly leadership: LeadershipChecker
   readonly times: Times
@@ -119,8 +138,8 @@ class Simulation implements ClientEnvironment {
   allowanceCounts = NO_ALLOWANCE_COUNTS
   /** Time by which a snapshot that was unreadable will have been resent. */
   #snapshotRetryMs = 0
-  started = 0
-  completed = 0
+  readonly #standIns: readonly StandIn[]
+  readonly #applications: readonly Application[]
   readonly #rng: Prng
   readonly #engine: Engine
   readonly #liveness: LivenessTracker
@@ -129,7 +148,6 @@ class Simulation implements ClientEnvironment {
   readonly #poolWorkload: PoolWorkload | null
   readonly #allowances: AllowanceScenario | null
   readonly #connections = new Set<Connection>()
-  readonly #cuts = new Set<{ client: number; member: string; direction: 'both' | 'toMember' | 'toClient' }>()
 
   constructor(seed: number, { sizes, engine: engineName, allowances }: SimulationOptions) {
     this.#rng = new Prng(seed)
@@ -145,21 +163,29 @@ class Simulation implements ClientEnvironment {
     )
     const { scheduler, trace, invariants, mutualExclusion, plan, leadership, members } = this
     const { limits } = plan
-    this.committedLog = new CommittedLog({ invariants, scheduler, trace, mutualExclusion, limits }, (entry, by) =>
+    const onEvent = (event: HistoryEvent): void => {
+      mutualExclusion.checkEvent(event)
+      this.runningWork.checkEvent(event)
+    }
+    this.committedLog = new CommittedLog({ invariants, scheduler, trace, onEvent, limits }, (entry, by) =>
       leadership.checkCommitted(entry, by),
     )
     const { committedLog } = this
     const network = this.#newNetwork()
-    const count = (kind: FaultKind) => this.nemesis.count(kind)
+    const count = (kind: FaultKind) => this.count(kind)
     const shared = { scheduler, trace, invariants, committedLog, leadership, plan, network, count }
     // A separate generator, so that the engine does not affect the seed's other random choices.
     const engine = ENGINES[engineName]({ ...shared, members }, new Prng(seed ^ ENGINE_SALT))
     this.#engine = engine
     const onElected = (member: Member) => this.nemesis.onElected(member)
-    const deps = { ...shared, engine, limits, onElected, onCorruption: () => this.#onCorruption() }
+    const onTake: ReplyCheckerDeps['onTake'] = (...take) => this.#quotaWorkload?.checkTake(...take)
+    const deps = { ...shared, engine, limits, onElected, onTake, onCorruption: () => this.#onCorruption() }
     for (let i = 1; i <= plan.members; i++)
       members.push(new Member(`n${i}`, deps, this.#rng.fork(), (ended) => this.#onExit(ended)))
-    for (let i = 0; i < plan.clients; i++) this.clients.push(new Client(i, this, this.#rng.fork()))
+    this.#standIns = Array.from({ length: STAND_INS }, (_, at) => new StandIn(at, this, this.#rng.fork()))
+    const hasActiveFault = () => this.nemesis.hasActiveFault || scheduler.nowMs < this.#snapshotRetryMs
+    this.health = new ClusterHealth({ scheduler, members, hasActiveFault, isExcluded: (one) => engine.isExcluded(one) })
+    this.progress = new ProgressChecker(scheduler, invariants, this.health)
     const hasTimers = () => committedLog.model.hasTimers
     this.#liveness = new LivenessTracker({ times, scheduler, members, network, engine, leadership, hasTimers })
     this.#expiry = new ExpiryChecker({
@@ -169,7 +195,6 @@ class Simulation implements ClientEnvironment {
       times,
       sweepPerEntryMax: limits.sweepPerEntryMax,
     })
-    const onDisruption = () => this.#liveness.recordDisruption()
     // A separate generator, so that these workloads do not affect the seed's other random choices.
     const workloadRng = new Prng(~seed)
     this.#allowances = allowances ? new AllowanceScenario(this, workloadRng.fork()) : null
@@ -177,15 +202,25 @@ class Simulation implements ClientEnvironment {
     this.#quotaWorkload = includes(QUOTAS_SHARE) ? new QuotaWorkload(this, workloadRng.fork()) : null
     this.#poolWorkload = includes(POOLS_SHARE) ? new PoolWorkload(this, workloadRng.fork()) : null
     if (this.#poolWorkload !== null) committedLog.model.poolOracle = new PoolOracle(limits)
-    const clientNetwork = {
+    const holders = createLeaseApplications(this, plan, workloadRng.fork())
+    this.#applications = [...holders, ...(this.#quotaWorkload?.applications ?? [])]
+    this.nemesis = this.#newNemesis(network)
+  }
+
+  #newNemesis(network: VirtualNetwork): Nemesis {
+    const { members, scheduler, trace, plan, health, links } = this
+    const clients = [...this.#standIns, ...this.#applications]
+    const clientNetwork: ClientNetwork = {
       breakOne: () => this.#breakOne(),
-      cut: (client: number, member: string, direction: 'both' | 'toMember' | 'toClient') =>
-        this.#cut(client, member, direction),
+      cut: (member, direction) => links.cuts.cut(this.#rng.pick(clients).name, member, direction),
     }
-    this.nemesis = new Nemesis(
-      { members, scheduler, trace, plan, clientNetwork, network, engine, onDisruption },
-      this.#rng.fork(),
-    )
+    const onFault = () => health.recordFault()
+    const onDisruption = (): void => {
+      this.onDisruption()
+      onFault()
+    }
+    const deps = { members, scheduler, trace, plan, clientNetwork, network, engine: this.#engine }
+    return new Nemesis({ ...deps, onDisruption, onFault }, this.#rng.fork())
   }
 
   /** Creates the network between members. */
@@ -214,62 +249,45 @@ class Simulation implements ClientEnvironment {
     return this.#quotaWorkload?.admittedByKey ?? 0
   }
 
-  countOperation(what: 'started' | 'completed' | 'abandoned'): void {
-    if (what === 'started') this.started++
-    if (what === 'completed') this.completed++
+  count(kind: FaultKind): void {
+    this.nemesis.count(kind)
   }
 
-  connect(client: Client, except: string | null): Connection | null {
-    return this.#connect(client.number, client, except)
+  onDisruption(): void {
+    this.#liveness.recordDisruption()
+  }
+
+  connect(client: StandIn, except: string | null): Connection | null {
+    return this.#connect(client.name, client, except)
   }
 
   /** Opens a connection for the quota workload. */
-  openConnection(number: number): Connection | null {
-    return this.#connect(number, { onReply() {}, onView() {}, onDisconnect() {} }, null)
+  openConnection(): Connection | null {
+    return this.#connect('hoarder', { onReply() {}, onDisconnect() {} }, null)
   }
 
-  #connect(number: number, listener: ConnectionListener, except: string | null): Connection | null {
+  #connect(client: string, listener: ConnectionListener, except: string | null): Connection | null {
     const serving = this.members.flatMap(({ host }) => (host === null || host.process.paused ? [] : [host]))
     const others = serving.filter((host) => host.name !== except)
     const host = this.#rng.pick(others.length > 0 ? others : serving)
     if (host === undefined) return null
-    const { scheduler, committedLog, invariants, trace } = this
     const deps: ConnectionDeps = {
-      scheduler,
+      scheduler: this.scheduler,
       rng: this.#rng,
-      committedLog,
-      invariants,
-      trace,
-      canSend: (direction) => this.#canSend(number, host.name, direction),
+      invariants: this.invariants,
+      canSend: (direction) => this.links.cuts.canSend(client, host.name, direction),
     }
     const connection = new Connection(host, listener, deps)
     this.#connections.add(connection)
     return connection
   }
 
-  #canSend(client: number, member: string, direction: 'toMember' | 'toClient'): boolean {
-    for (const cut of this.#cuts) {
-      if (
-        cut.client === client &&
-        cut.member === member &&
-        cut.direction !== (direction === 'toMember' ? 'toClient' : 'toMember')
-      )
-        return false
-    }
-    return true
-  }
-
-  #cut(client: number, member: string, direction: 'both' | 'toMember' | 'toClient'): () => void {
-    const cut = { client, member, direction }
-    this.#cuts.add(cut)
-    return () => void this.#cuts.delete(cut)
-  }
-
   #breakOne(): boolean {
-    const open = this.#openConnections()
-    if (open.length === 0) return false
-    this.#rng.pick(open).close()
-    return true
+    const networks = this.links.networks.filter(({ connections }) => connections > 0)
+    const one = this.#rng.pick([...this.#openConnections(), ...networks])
+    if (one instanceof Connection) one.close()
+    else one?.cut()
+    return one !== undefined
   }
 
   #openConnections(): Connection[] {
@@ -279,7 +297,8 @@ class Simulation implements ClientEnvironment {
 
   #onExit(member: Member): void {
     for (const connection of this.#openConnections()) if (connection.host.name === member.name) connection.close()
-    this.#allowances?.links.onExit(member)
+    this.links.onExit(member)
+    if (member !== this.health.restarting) this.health.recordFault()
     this.nemesis.onExit(member)
   }
 
@@ -287,18 +306,23 @@ class Simulation implements ClientEnvironment {
   async run(): Promise<void> {
     await this.#engine.bootstrap()
     for (const member of this.members) member.start()
-    const loops: Promise<void>[] = []
-    for (const client of this.clients)
-      for (let i = 0; i < this.plan.loopsPerClient; i++) loops.push(runLeaseWorkload(client, this.clients.length))
-    this.#quotaWorkload?.begin(this.clients)
-    this.#poolWorkload?.begin(this.clients)
-    this.#allowances?.begin(this.clients[0]!)
+    let misbehaving = STAND_INS
+    for (const standIn of this.#standIns) void misbehave(standIn).then(() => misbehaving--)
+    for (const application of this.#applications) {
+      application.start()
+      void injectApplicationFaults(this, application, this.#rng.fork())
+    }
+    this.#quotaWorkload?.begin()
+    this.#poolWorkload?.begin(this.#standIns)
+    this.#allowances?.begin()
     void this.#readFromAll()
     this.#sample()
-    const { faultyMs } = this.plan
+    const { faultyMs, calmMs } = this.plan
+    await this.#stayCalm(calmMs[0])
+    const [fromMs, operationsMin] = [this.scheduler.nowMs, this.history.operations + OPERATIONS_MIN]
+    const hasEnoughOperations = () => this.history.operations >= operationsMin
     // Run longer if the faults let too few operations through.
-    const enough = () =>
-      this.scheduler.nowMs > faultyMs && (this.started > OPERATIONS_MIN || this.scheduler.nowMs > 4 * faultyMs)
+    const enough = () => this.scheduler.nowMs - fromMs > (hasEnoughOperations() ? 1 : 4) * faultyMs
     await this.nemesis.injectUntil(enough)
     this.trace.note(this.scheduler.nowMs, 'heal')
     this.nemesis.heal()
@@ -307,14 +331,40 @@ class Simulation implements ClientEnvironment {
       this.members.every(({ host }) => host !== null),
     )
     // The harshest plans keep the cluster down for most of the run.
-    await this.#expectWithin(PROGRESS_MS_MAX, 'the workload makes progress', () => this.started >= OPERATIONS_MIN)
+    await this.#expectWithin(PROGRESS_MS_MAX, 'the workload makes progress', hasEnoughOperations)
+    await this.#stayCalm(calmMs[1])
     this.finishing = true
-    let finished = 0
-    for (const one of loops) one.then(() => finished++)
-    await this.#expectWithin(FINISH_MS_MAX, 'every request completes', () => finished === loops.length)
-    if (this.#allowances !== null) this.allowanceCounts = await this.#allowances.finish()
+    const isIdle = () => misbehaving === 0 && this.#applications.every((application) => application.isIdle)
+    await this.#expectWithin(FINISH_MS_MAX, 'every request completes', isIdle)
+    for (const { process } of this.#applications) process?.exit()
+    if (this.#allowances === null) this.#checkProgressWasChecked()
+    else this.allowanceCounts = await this.#allowances.finish()
+    await this.#converge()
+  }
+
+  /** Injects no fault into the cluster for at least `forMs`, but restarts its members gracefully. */
+  async #stayCalm(forMs: number): Promise<void> {
+    const { scheduler } = this
+    const untilMs = scheduler.nowMs + forMs
+    // A single member is down while it restarts, so it does that only once.
+    for (let rolls = this.members.length === 1 ? 1 : 3; rolls > 0 && scheduler.nowMs < untilMs; rolls--) {
+      await scheduler.sleep(Math.min(untilMs - scheduler.nowMs, this.#rng.between(SETTLE_MS, 2 * SETTLE_MS)))
+      await rollingRestart(this, untilMs, this.#rng)
+    }
+    await scheduler.sleep(untilMs - scheduler.nowMs)
+  }
+
+  #checkProgressWasChecked(): void {
+    const [{ healthyMs }, { calls, steps }] = [this.health, this.progress.counts]
+    this.invariants.check(
+      healthyMs >= HEALTHY_MS_MIN && calls > 0 && steps > 0,
+      () => `too little progress was checked: ${calls} calls and ${steps} steps of work in ${healthyMs} healthy ms`,
+    )
+  }
+
+  async #converge(): Promise<void> {
     await this.#expectWithin(
-      EXPIRY_MS_MAX,
+      Math.max(WORKER_TTL_MS_MAX, ...this.committedLog.model.grants.map(({ ttlMs }) => ttlMs)) + EXPIRY_MS_MAX,
       'abandoned leases expire',
       () => !this.members.some((one) => !this.#engine.isExcluded(one) && one.machine?.hasTimers),
     )
@@ -322,7 +372,7 @@ class Simulation implements ClientEnvironment {
       !this.#engine.isExcluded(member) && member.host?.replica.status.appliedIndex !== this.committedLog.lastIndex
     while (this.scheduler.nowMs < this.#snapshotRetryMs && this.members.some(isBehind)) await this.scheduler.sleep(20)
     await this.scheduler.sleep(this.#engine.quietMs)
-    await this.#checkConvergence()
+    await checkConvergence(this, this.#engine)
     this.mutualExclusion.checkAllEvents()
   }
 
@@ -339,7 +389,7 @@ class Simulation implements ClientEnvironment {
       const { host } = this.#rng.pick(this.members)
       const { ackedIndex } = this.committedLog
       if (host === null) continue
-      host.process.after(0, () => read(host, this.#rng.pick(NAMES), ackedIndex, this, () => {}))
+      host.process.after(0, () => read(host, this.#rng.pick(NAMES), ackedIndex, this))
     }
   }
 
@@ -352,6 +402,7 @@ class Simulation implements ClientEnvironment {
   /** Periodically samples liveness and checks expiry deadlines. */
   #sample(): void {
     this.#liveness.sample()
+    this.health.sample()
     this.#expiry.check()
     this.scheduler.after(SAMPLE_EVERY_MS, () => this.#sample())
   }
@@ -359,52 +410,7 @@ class Simulation implements ClientEnvironment {
   async #expectWithin(ms: number, description: string, holds: () => boolean): Promise<void> {
     const untilMs = this.scheduler.nowMs + ms
     while (!holds() && this.scheduler.nowMs < untilMs) await this.scheduler.sleep(20)
-    this.invariants.check(holds(), () => `not within ${ms} ms: ${description}${this.#describeMembers()}`)
-  }
-
-  /** Describes all members for a failure report. */
-  #describeMembers(): string {
-    return this.members.map((member) => `\n  ${describeMember(member)}`).join('')
-  }
-
-  /** Checks that all members of the cluster have applied the whole log and have the same state and history. */
-  async #checkConvergence(): Promise<void> {
-    const { invariants, committedLog } = this
-    const digests = new Set<string>()
-    const history = new Map<number, string>()
-    for (const { name, host } of this.members.filter((member) => !this.#engine.isExcluded(member))) {
-      if (host === null) return invariants.fail(`${name} is not serving at the end`)
-      const { appliedIndex } = host.replica.status
-      invariants.check(
-        appliedIndex === committedLog.lastIndex,
-        () => `${name} ends at entry ${appliedIndex} of ${committedLog.lastIndex}${this.#describeMembers()}`,
-      )
-      // Use the state that it serves from: a machine restored from a snapshot may not have applied an entry yet.
-      digests.add(digestTables((host.replica.state as WatchedMachine).tables))
-      const events: ChainedEvent[] = []
-      for (let after: number | null = Math.max(0, host.replica.history.first - 1); after !== null; ) {
-        const page = await host.replica.readEvents({ after: historySeq(after), limit: 1_000, skipGaps: true })
-        events.push(...page.events)
-        after = page.next
-      }
-      const { last } = committedLog.model.historyRange
-      invariants.check(
-        events.length >= Math.min(last, this.#engine.eventsKept) && (events.at(-1)?.seq ?? 0) === last,
-        () => `${name} has ${events.length} of ${last} events`,
-      )
-      const missing = countEvents(host.replica.history.gaps)
-      invariants.check(
-        events.length + missing === last,
-        () => `${name} has ${events.length} of ${last} events, and reports ${missing} as missing`,
-      )
-      for (const event of events) {
-        const text = JSON.stringify(event)
-        invariants.check(text === (history.get(event.seq) ?? text), 'the members have different final histories')
-        history.set(event.seq, text)
-      }
-    }
-    invariants.check(digests.size === 1, 'the members have different final states')
-    this.#engine.checkConverged()
+    this.invariants.check(holds(), () => `not within ${ms} ms: ${description}${describeMembers(this.members)}`)
   }
 }
 
@@ -440,8 +446,7 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
     hash: trace.hash,
     simulatedMs: scheduler.nowMs,
     steps: scheduler.steps,
-    operations: sim.started,
-    completed: sim.completed,
+    operations: sim.history.operations,
     executed: committedLog.executed,
     entries: committedLog.lastIndex,
     admitted: sim.admitted,
@@ -450,6 +455,9 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
     allowances: options.allowances ? sim.allowanceCounts : null,
     grantsSeen: mutualExclusion.grantsSeen,
     sharedSeen: mutualExclusion.sharedSeen,
+    handovers: sim.runningWork.handoversSeen,
+    healthyMs: sim.health.healthyMs,
+    progress: sim.progress.counts,
     leaders: sim.leadership.leaderCount,
     injected: sim.nemesis.injected,
     lastEvents: trace.last(),

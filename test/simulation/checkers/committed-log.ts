@@ -3,7 +3,7 @@
  * application of that index, by any member or incarnation, must have the same entry and result, and the reference model
  * must agree. Replies must come from this log, in an order consistent with real time.
  */
-import { type ClientCommand, OP, type Reply } from '@leasehold/protocol'
+import { type ClientCommand, type HistoryEvent, OP, type Reply } from '@leasehold/protocol'
 import type { ApplyResult, Entry, MachineLimits } from '@leasehold/server/machine'
 import { Machine } from '@leasehold/server/machine'
 import { withoutDetail } from '../../machine/model/model.js'
@@ -12,7 +12,6 @@ import type { Trace } from '../env/trace.js'
 import { canonical } from './canonical.js'
 import { digestTables } from './digest.js'
 import type { Invariants } from './invariant.js'
-import type { MutualExclusionChecker } from './mutual-exclusion.js'
 import { ReferenceModel } from './reference-model.js'
 
 /** Entries between state comparisons. Computing a digest costs more than applying an entry. */
@@ -44,7 +43,7 @@ export class CommittedLog {
   readonly #invariants: Invariants
   readonly #scheduler: Scheduler
   readonly #trace: Trace
-  readonly #mutualExclusion: MutualExclusionChecker
+  readonly #onEvent: (event: HistoryEvent) => void
   readonly #onCommitted: OnCommitted
   readonly #entries: CommittedEntry[] = []
   readonly #origins = new WeakMap<readonly unknown[], ReplyOrigin>()
@@ -56,7 +55,8 @@ export class CommittedLog {
       invariants: Invariants
       scheduler: Scheduler
       trace: Trace
-      mutualExclusion: MutualExclusionChecker
+      /** Called for each history event when it is first applied. */
+      onEvent: (event: HistoryEvent) => void
       limits: MachineLimits
     },
     onCommitted: OnCommitted,
@@ -64,7 +64,7 @@ export class CommittedLog {
     this.#invariants = deps.invariants
     this.#scheduler = deps.scheduler
     this.#trace = deps.trace
-    this.#mutualExclusion = deps.mutualExclusion
+    this.#onEvent = deps.onEvent
     this.#onCommitted = onCommitted
     this.model = new ReferenceModel(deps.limits)
   }
@@ -76,7 +76,7 @@ export class CommittedLog {
     return this.#entries[index - 1]
   }
 
-  /** Records that a client sent an attempt. */
+  /** Records that an attempt of a client reached a member. */
   recordSent(command: ClientCommand): void {
     const key = canonical(command)
     this.#unexecuted.set(key, (this.#unexecuted.get(key) ?? 0) + 1)
@@ -114,7 +114,7 @@ export class CommittedLog {
       expected === outcome,
       () => `entry ${entry.index} differs from the reference model:\n  ${outcome}\n  ${expected}`,
     )
-    for (const event of applied.events) this.#mutualExclusion.checkEvent(event)
+    for (const event of applied.events) this.#onEvent(event)
     for (const command of applied.executed ? entry.commands : []) {
       if (!('principal' in command)) continue
       this.executed++

@@ -7,8 +7,8 @@
  *   + one time entry interval and a replication delay per leader change (elections are not healthy time)
  *   + the time to commit the entries that expire it, if each entry may expire only a few leases
  *
- * One hold is enough for any number of leaders: holds start at least 10 s apart, and no lease in the workload lasts
- * that long. The same bound applies to unclaimed offers and lock-delays, so the next waiter is eventually served.
+ * One hold is enough for any number of leaders: holds start at least 10 s apart, and the watermark catches up
+ * after each. The same bound applies to unclaimed offers and lock-delays, so the next waiter is eventually served.
  */
 
 import { HOLDERS_MAX } from '../workload/lease-workload.js'

@@ -2,24 +2,33 @@
  * Records the clients' requests and replies for the linearizability checker, which sees nothing of logs or state
  * machines. All times are true time.
  */
-import type { Acquire, ClientCommand, LeaseView, Release, Renew, Revoke, Transfer } from '@leasehold/protocol'
+import type { Acquire, ClientCommand, Release, Renew, Revoke, Transfer } from '@leasehold/protocol'
 import { ERRORS, OFFER, OFFERED, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import { checkLinearizability } from '../../linearizability/check.js'
 import { pairOperations } from '../../linearizability/history.js'
 import { readLines } from '../../linearizability/lines.js'
 import { MODELS } from '../../linearizability/models.js'
 import { type HistoryOperation, writeLines } from '../../linearizability/write-lines.js'
-import { grantOf, liveTokens } from '../../support/replies.js'
+import { grantOf } from '../../support/replies.js'
 import type { Scheduler } from '../env/scheduler.js'
 
+/** Replies that are not a request's outcome, because its client sends it again. */
+export const RETRYABLE: ReadonlySet<number> = new Set(
+  (['OVERLOADED', 'SHUTTING_DOWN', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN'] as const).map(
+    (code) => ERRORS[code].wire,
+  ),
+)
+
 /** One request, across all its attempts. */
-interface Call {
+export interface Call {
   readonly command: ClientCommand
   readonly calledMs: number
   attempts: number
   /** When the first QUEUED reply arrived. */
   queuedMs: number | null
   cancelledMs: number | null
+  /** The cluster may have skipped it for a while, because its client was disconnected or silent. */
+  mayBeSkipped?: boolean
   answer: { readonly atMs: number; readonly code: number; readonly fields: readonly unknown[] } | null
 }
 
@@ -32,6 +41,10 @@ export class ClientHistory {
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
+  }
+
+  get operations(): number {
+    return this.#calls.length + this.#reads.length
   }
 
   recordCall(command: ClientCommand): Call {
@@ -51,8 +64,8 @@ export class ClientHistory {
     call.answer = { atMs: this.#scheduler.nowMs, code, fields }
   }
 
-  recordRead(key: string, calledMs: number, view: LeaseView | null): void {
-    const value = liveTokens(view)
+  /** `value` lists the tokens that were held or offered. */
+  recordRead(key: string, calledMs: number, value: readonly number[]): void {
     const end = { atMs: this.#scheduler.nowMs, type: 'ok', value } as const
     this.#reads.push({ f: 'get', key, input: null, calledMs, end })
   }
@@ -145,9 +158,9 @@ function acquireToOperations(call: Call, command: Acquire): HistoryOperation[] {
     cancelledMs !== null && token !== undefined
       ? [{ f: 'release', key, input: { token }, calledMs: cancelledMs, end: null }]
       : []
-  // The queue position is certain only if the request was sent once. Without tickets, shared acquires with an unknown
-  // outcome are interchangeable, which shortens the search.
-  if (queuedMs === null || attempts > 1 || (slots > 1 && end === null))
+  // The queue position is certain only if the request was sent once, and stayed connected. Without tickets, shared
+  // acquires with an unknown outcome are interchangeable, which shortens the search.
+  if (queuedMs === null || attempts > 1 || call.mayBeSkipped || (slots > 1 && end === null))
     return [{ f: 'acquire', key, input, calledMs, end }, ...releases]
   const ticket = requestKey(command.request!)
   const queued = { atMs: queuedMs, type: 'ok', value: 'queued' } as const

@@ -1,11 +1,12 @@
 /**
  * Checks mutual exclusion. It tracks until when, in true time, each client may rely on a grant, given its own clock and
  * the replies it received. At any instant, a lease has no more such holders than the smallest `slots` among them, and
- * no two share a slot. A grant never expires while its holder may rely on it.
+ * no two share a slot. A grant never expires and is never released while its holder may rely on it.
  */
-import type { HistoryEvent } from '@leasehold/protocol'
+import { type ClientCommand, type HistoryEvent, OFFERED, OK, OP } from '@leasehold/protocol'
 import { checkLeaseEvents } from '../../linearizability/lease-events.js'
 import { EXCLUSIVE, type SlotTerms, slotViolation } from '../../linearizability/slot-rule.js'
+import { grantOf } from '../../support/replies.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Invariants } from './invariant.js'
 
@@ -19,6 +20,8 @@ interface HeldGrant extends SlotTerms {
   released: boolean
 }
 
+const ENDINGS: ReadonlySet<string> = new Set(['expired', 'workerLost', 'released', 'transferred'])
+
 export class MutualExclusionChecker {
   /** Number of grants and renewals that a client could rely on. */
   grantsSeen = 0
@@ -30,8 +33,8 @@ export class MutualExclusionChecker {
   readonly #byName = new Map<string, HeldGrant[]>()
   readonly #terms = new Map<number, SlotTerms>()
   readonly #events: HistoryEvent[] = []
-  /** When each expiry was first applied, by fencing token. */
-  readonly #expiredMs = new Map<number, number>()
+  /** When the end of each grant was first applied, by fencing token. */
+  readonly #endedMs = new Map<number, number>()
   readonly #revoked = new Set<number>()
 
   constructor(scheduler: Scheduler, invariants: Invariants) {
@@ -47,6 +50,14 @@ export class MutualExclusionChecker {
       () => `token ${token} has slot ${slot} of ${slots}, and slot ${terms.slot} of ${terms.slots}`,
     )
     this.#terms.set(token, terms)
+  }
+
+  /** Records the terms that a reply states, and those that its acquire asked for. */
+  recordReplyTerms(command: ClientCommand, code: number, fields: readonly unknown[]): void {
+    if ((command.op !== OP.acquire && command.op !== OP.renew) || (code !== OK && code !== OFFERED)) return
+    const { token, slot, slots } = grantOf({ code, fields })
+    this.recordTerms(token, { slot, slots })
+    if (command.op === OP.acquire) this.recordTerms(token, { slot, slots: command.slots ?? 1 })
   }
 
   /** Records a reply that lets the client rely on a grant until `untilMs`. Without recorded terms, it is exclusive. */
@@ -65,11 +76,10 @@ export class MutualExclusionChecker {
     if (grant.released) return
     grant.untilMs = Math.max(grant.untilMs, untilMs)
     this.grantsSeen++
-    const expiredMs = this.#expiredMs.get(token) ?? Number.POSITIVE_INFINITY
+    const endedMs = this.#endedMs.get(token) ?? Number.POSITIVE_INFINITY
     this.#invariants.check(
-      expiredMs >= grant.untilMs,
-      () =>
-        `early expiry: ${name} with token ${token} expired at ${expiredMs}, its holder may rely on it until ${untilMs}`,
+      endedMs >= grant.untilMs,
+      () => `early end: ${name} with token ${token} ended at ${endedMs}, its holder may rely on it until ${untilMs}`,
     )
     this.#checkHolders(grant, nowMs)
   }
@@ -92,6 +102,16 @@ export class MutualExclusionChecker {
     if (grant !== undefined) grant.released = true
   }
 
+  /** Records that a transfer has failed, so that the client may rely on the grant again. */
+  recordKept(token: number): void {
+    const grant = this.#byToken.get(token)
+    if (grant !== undefined && !this.#revoked.has(token)) grant.released = false
+  }
+
+  wasRevoked(token: number): boolean {
+    return this.#revoked.has(token)
+  }
+
   /** Checks a history event when it is first applied. */
   checkEvent(event: HistoryEvent): void {
     const { token, type, name } = event
@@ -101,12 +121,12 @@ export class MutualExclusionChecker {
       this.#revoked.add(token)
       if (grant !== undefined) grant.released = true
     }
-    if (type !== 'expired' && type !== 'workerLost') return
+    if (!ENDINGS.has(type)) return
     const nowMs = this.#scheduler.nowMs
-    this.#expiredMs.set(token, nowMs)
+    this.#endedMs.set(token, nowMs)
     if (grant !== undefined && !grant.released && grant.untilMs > nowMs)
       this.#invariants.fail(
-        `early expiry: ${name} with token ${token} expired while its holder may rely on it until ${grant.untilMs}`,
+        `early end: ${name} with token ${token} is ${type} while its holder may rely on it until ${grant.untilMs}`,
       )
   }
 

@@ -6,7 +6,7 @@
  */
 import { LIMITS } from '@leasehold/protocol'
 import { RATE_ERROR } from '../env/clocks.js'
-import type { Connection, Host } from '../env/connection.js'
+import type { Host } from '../env/connection.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { CommittedLog } from './committed-log.js'
 import type { Invariants } from './invariant.js'
@@ -20,6 +20,12 @@ export interface SuspensionCheckerDeps {
   readonly invariants: Invariants
   readonly committedLog: CommittedLog
   readonly members: readonly { readonly host: Host | null }[]
+}
+
+/** The way from a member to a client. It is intact if whatever the member sent has reached the client promptly. */
+export interface Route {
+  readonly host: Host
+  readonly intact: boolean
 }
 
 interface Window {
@@ -59,16 +65,17 @@ export class SuspensionChecker {
     }
   }
 
-  /** Checks an admission by the connection's member, or if `byClient`, by its client. `key` is null for none. */
-  check(quota: string, key: string | null, connection: Connection, byClient: boolean): void {
+  /** Checks an admission by a member, or by the client at the end of a route. `key` is null for none. */
+  check(quota: string, key: string | null, by: Host | Route): void {
     const { scheduler, invariants } = this.#deps
-    const { host } = connection
+    const byClient = 'host' in by
+    const host = byClient ? by.host : by
     for (const { target, ackedMs, untilMs, endings, informed } of this.#windows) {
       if (target !== `${quota} ` && target !== `${quota} ${key}`) continue
       const sinceMs = scheduler.nowMs - ackedMs
       if (sinceMs < EFFECTIVE_MS || scheduler.nowMs >= untilMs || this.#endingsOf(target) !== endings) continue
-      const reachable = connection.intact && !host.process.paused && informed.get(host) === host.process.resumeCount
-      const cutOff = byClient ? !reachable : !informed.has(host)
+      const isCurrent = !host.process.paused && informed.get(host) === host.process.resumeCount
+      const cutOff = byClient ? !(by.intact && isCurrent) : !informed.has(host)
       invariants.check(
         cutOff && (key !== null || sinceMs < LIMITS.quotaGrantMs),
         () => `${byClient ? 'a client of ' : ''}${host.name} admits ${sinceMs} ms after "${target}" was suspended`,

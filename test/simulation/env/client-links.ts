@@ -1,15 +1,17 @@
-/** Connects real clients to simulated members, through the members' real sessions and admission control. */
-import { type Client, type ClientOptions, createClient } from '@leasehold/client'
-import { type Acceptor, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import { createIntake } from '@leasehold/server/intake'
-import { silent } from '@leasehold/server/ports'
-import { createSessions } from '@leasehold/server/session'
+/** The network between shipped clients and the members' real sessions and admission control. */
+import { type Acceptor, TestMachine, type TestNetwork, TestTime } from '@leasehold/client/testing'
+import { HTTP_LIMITS } from '#server/http/limits.js'
+import { Pinger } from '#server/session/index.js'
 import { withOverrides } from '../checkers/durable.js'
-import { RATE_ERROR } from './clocks.js'
-import { type Host, LATENCY_MS, LATENCY_MS_MAX } from './connection.js'
+import { ClientCuts } from './client-cuts.js'
+import type { ClientMachine } from './client-machine.js'
+import type { Host } from './connection.js'
 import type { Member } from './member.js'
-import type { Prng } from './prng.js'
 import type { Scheduler } from './scheduler.js'
+
+/** These frames stand for a member's WebSocket ping, and the pong that the client's event loop sends. */
+export const PING = new Uint8Array(0)
+export const PONG = new Uint8Array(0)
 
 /** The time of the client's test tools, on the simulation's queue. */
 class ScheduledTime extends TestTime {
@@ -36,75 +38,61 @@ class ScheduledTime extends TestTime {
   }
 }
 
-/** The connections between one client and one member. */
-export interface ClientLink {
-  readonly member: Member
-  readonly network: TestNetwork
-}
-
 export class ClientLinks {
-  readonly all: ClientLink[] = []
+  readonly time: TestTime
+  readonly members: readonly Member[]
+  readonly cuts = new ClientCuts()
+  /** The machines whose process has not exited. */
+  readonly machines = new Set<ClientMachine>()
   /** The probability that a connection breaks while a message to its client is on the way. */
   replyLossRate = 0
-  readonly #time: ScheduledTime
-  readonly #members: readonly Member[]
-  readonly #rng: Prng
   readonly #acceptors = new WeakMap<Host, Acceptor>()
 
-  constructor(scheduler: Scheduler, members: readonly Member[], rng: Prng) {
-    this.#time = new ScheduledTime(scheduler)
-    this.#members = members
-    this.#rng = rng
+  constructor(scheduler: Scheduler, members: readonly Member[]) {
+    this.time = new ScheduledTime(scheduler)
+    this.members = members
   }
 
-  createClient(options: Omit<ClientOptions, 'endpoints'>): Client {
-    const rng = this.#rng.fork()
-    const machine = new TestMachine(this.#time, { rate: rng.between(1 - RATE_ERROR, 1 + RATE_ERROR) })
-    const dials = new Map(
-      this.#members.map((member) => {
-        const dial = this.#addLink(member).dialler(machine, () => member.host && this.#acceptorOf(member.host))
-        return [`http://${member.name}.test`, dial]
-      }),
-    )
-    return createClient(
-      { ...options, endpoints: [...dials.keys()] },
-      {
-        clocks: machine.clocks(),
-        dial: (url, events) => dials.get(url)!(url, events),
-        randomBytes: (count) => rng.bytes(count),
-      },
-    )
+  /** One network for each pair of a client and a member. */
+  get networks(): TestNetwork[] {
+    return [...this.machines].flatMap(({ networks }) => [...networks.values()])
   }
 
-  onExit(exited: Member): void {
-    for (const { member, network } of this.all) if (member === exited) network.cut('the member has exited')
+  onExit(member: Member): void {
+    for (const { networks } of this.machines) networks.get(member)!.cut('the member has exited')
   }
 
-  #addLink(member: Member): TestNetwork {
-    const network = new TestNetwork(this.#time)
-    network.latencyMs = (direction, bytes) => {
-      if (direction === 'down' && bytes !== null && this.#rng.chance(this.replyLossRate))
-        this.#time.soon(() => network.cut())
-      return this.#rng.tailed(LATENCY_MS, LATENCY_MS_MAX)
-    }
-    this.all.push({ member, network })
-    return network
-  }
-
-  #acceptorOf(host: Host): Acceptor {
-    const known = this.#acceptors.get(host)
-    if (known !== undefined) return known
-    const { process, replica, clock, quotaService: quotas } = host
-    const shared = { replica, clock, telemetry: silent }
-    const intake = createIntake({ ...shared, random: this.#rng.fork(), quotas })
-    const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
-    const acceptor: Acceptor = {
-      machine: withOverrides(new TestMachine(this.#time), { run: (task) => void process.after(0, task) }),
-      // Each reply is a possible crash point.
-      accept: (socket) =>
-        sessions.accept({ ...socket, send: (bytes, onSent) => void (process.effect() && socket.send(bytes, onSent)) }),
-    }
+  acceptorOf(host: Host): Acceptor {
+    const acceptor = this.#acceptors.get(host) ?? this.#createAcceptor(host)
     this.#acceptors.set(host, acceptor)
     return acceptor
+  }
+
+  #createAcceptor({ process, services, clock }: Host): Acceptor {
+    const pinger = new Pinger(clock, HTTP_LIMITS)
+    const accept: Acceptor['accept'] = (socket) => {
+      const session = services.sessions.accept({
+        ...socket,
+        // Each reply is a possible crash point.
+        send: (bytes, onSent) => void (process.effect() && socket.send(bytes, onSent)),
+      })
+      const pinged = { isPaused: false, ping: () => socket.send(PING), terminate: () => socket.drop() }
+      pinger.add(pinged, session)
+      return {
+        message: (frame) => {
+          pinger.markAlive(pinged)
+          if (frame !== PONG) session.message(frame)
+        },
+        drained: () => session.drained(),
+        closed: () => {
+          pinger.remove(pinged)
+          session.closed()
+        },
+      }
+    }
+    return {
+      machine: withOverrides(new TestMachine(this.time), { run: (task) => void process.after(0, task) }),
+      accept,
+    }
   }
 }

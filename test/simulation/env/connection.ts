@@ -1,18 +1,18 @@
 /**
- * A simulated connection between a client and a member. Messages arrive in order after a random delay, or are lost with
+ * A connection between a stand-in client and a member. Messages arrive in order after a random delay, or are lost with
  * the connection. Each side notices a disconnect at its own time.
  */
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
-import { ERRORS, LEASE_VIEW } from '@leasehold/protocol'
+import { LEASE_VIEW } from '@leasehold/protocol'
 import type { Clock } from '@leasehold/server/ports'
 import type { ClientSession, QuotaService } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
+import type { Services } from '@leasehold/server/services'
 import type { CommittedLog } from '../checkers/committed-log.js'
 import type { Invariants } from '../checkers/invariant.js'
 import type { Prng } from './prng.js'
 import type { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
-import type { Trace } from './trace.js'
 
 export const LATENCY_MS = 0.4
 export const LATENCY_MS_MAX = 30
@@ -24,16 +24,14 @@ export interface Host {
   readonly name: string
   readonly process: Process
   readonly replica: Replica
-  readonly quotaService: QuotaService
+  readonly services: Services
   readonly clock: Clock
 }
 
 export interface ConnectionDeps {
   readonly scheduler: Scheduler
   readonly rng: Prng
-  readonly committedLog: CommittedLog
   readonly invariants: Invariants
-  readonly trace: Trace
   /** Whether traffic currently gets through in this direction. */
   canSend(direction: 'toMember' | 'toClient'): boolean
 }
@@ -42,31 +40,21 @@ export interface ConnectionDeps {
 export interface SentAttempt {
   readonly command: ClientCommand
   readonly sentMs: number
-  readonly ackedIndex: number
 }
 
 type OnReply = (code: number, fields: readonly unknown[]) => void
 
 export interface ConnectionListener {
   onReply(id: number, attempt: number, code: number, fields: readonly unknown[]): void
-  onView(id: number, view: LeaseView | null | undefined): void
   onDisconnect(): void
 }
-
-/** Error codes that a member may return without a log entry. */
-const UNLOGGED_ERRORS = new Set<number>(
-  (['OVERLOADED', 'SHUTTING_DOWN', 'NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const).map(
-    (code) => ERRORS[code].wire,
-  ),
-)
 
 /** Reads a lease and checks that the result is not stale. `ackedIndex` is its value when the read was issued. */
 export function read(
   { replica, process, name: member }: Host,
   name: string,
   ackedIndex: number,
-  { committedLog, invariants }: Pick<ConnectionDeps, 'committedLog' | 'invariants'>,
-  respond: (view: LeaseView | null | undefined) => void,
+  { committedLog, invariants }: { readonly committedLog: CommittedLog; readonly invariants: Invariants },
 ): void {
   const afterBarrier = (): void => {
     if (!process.effect()) return
@@ -81,9 +69,8 @@ export function read(
       const [actual, expected] = [textOf(view), textOf(committedLog.model.view(name))]
       invariants.check(actual === expected, () => `${member} shows ${name} as ${actual}, the model as ${expected}`)
     }
-    respond(view)
   }
-  replica.readBarrier().then(afterBarrier, () => respond(undefined))
+  replica.readBarrier().then(afterBarrier, () => {})
 }
 
 export class Connection implements Recipient {
@@ -93,17 +80,16 @@ export class Connection implements Recipient {
   readonly host: Host
   readonly #deps: ConnectionDeps
   readonly #client: ConnectionListener
-  readonly #sent = new Map<string, SentAttempt>()
+  readonly #sent = new Set<string>()
   /** Quota requests that await a reply. */
-  readonly #quotaRequests = new Map<number, { readonly onSent: OnReply; readonly onReceived: OnReply }>()
+  readonly #quotaRequests = new Map<number, OnReply>()
   readonly #quotaRecipient: Recipient & ClientSession = {
     reply: (id, _attempt, code, fields) => {
-      const pending = this.#quotaRequests.get(id)
+      const onReply = this.#quotaRequests.get(id)
       if (!this.host.process.effect()) return
-      if (pending === undefined) return this.#deps.invariants.fail(`${this.host.name} replies to ${id} twice`)
+      if (onReply === undefined) return this.#deps.invariants.fail(`${this.host.name} replies to ${id} twice`)
       this.#quotaRequests.delete(id)
-      pending.onSent(code, fields)
-      this.#toClient(() => pending.onReceived(code, fields))
+      this.#toClient(() => onReply(code, fields))
     },
     flush() {},
     paused: (_quota, pausedMs) => {
@@ -127,47 +113,31 @@ export class Connection implements Recipient {
   }
 
   send(command: ClientCommand, id: number, attempt: number, remainingMs: number): SentAttempt {
-    const { committedLog, scheduler } = this.#deps
-    const sent: SentAttempt = { command, sentMs: scheduler.nowMs, ackedIndex: committedLog.ackedIndex }
-    this.#sent.set(`${id}:${attempt}`, sent)
-    committedLog.recordSent(command)
+    this.#sent.add(`${id}:${attempt}`)
     this.#toMember(() => {
       const { host } = this
       host.replica.submit(command, this, id, attempt, host.clock.monotonicMs() + remainingMs)
     })
-    return sent
+    return { command, sentMs: this.#deps.scheduler.nowMs }
   }
 
-  /** Reads a lease. The client receives undefined if the read fails. */
-  get(id: number, name: string): void {
-    const { ackedIndex } = this.#deps.committedLog
-    const respond = (view: LeaseView | null | undefined) => this.#toClient(() => this.#client.onView(id, view))
-    this.#toMember(() => read(this.host, name, ackedIndex, this.#deps, respond))
-  }
-
-  /** Sends a quota request. `onSent` runs when the member replies, `onReceived` if the reply reaches the client. */
+  /** Sends a quota request. `onReply` runs if the reply reaches the client. */
   sendQuotaRequest(
     id: number,
     call: (quotaService: QuotaService, to: Recipient & ClientSession, nowMs: number) => void,
-    onSent: OnReply,
-    onReceived: OnReply = () => {},
+    onReply: OnReply = () => {},
   ): void {
-    this.#quotaRequests.set(id, { onSent, onReceived })
-    this.#toMember(() => call(this.host.quotaService, this.#quotaRecipient, this.host.clock.monotonicMs()))
+    this.#quotaRequests.set(id, onReply)
+    this.#toMember(() => call(this.host.services.quotas, this.#quotaRecipient, this.host.clock.monotonicMs()))
   }
 
   reply(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     const { process, name } = this.host
-    const { committedLog, invariants } = this.#deps
     if (!process.effect()) return
-    const sent = this.#sent.get(`${id}:${attempt}`)
-    if (sent === undefined) {
-      invariants.fail(`${name} replies to ${id}, attempt ${attempt}, which was never sent to it`)
-      return
-    }
-    const origin = committedLog.checkReply(name, fields, sent)
-    if (origin === null)
-      invariants.check(UNLOGGED_ERRORS.has(code), () => `${name} replies with code ${code} without a log entry`)
+    this.#deps.invariants.check(
+      this.#sent.has(`${id}:${attempt}`),
+      () => `${name} replies to ${id}, attempt ${attempt}, which was never sent to it`,
+    )
     this.#buffered.push([id, attempt, code, fields])
   }
 
@@ -190,7 +160,7 @@ export class Connection implements Recipient {
       scheduler.nowMs + (rng.chance(0.7) ? rng.tailed(LATENCY_MS, LATENCY_MS_MAX) : rng.between(0, NOTICE_MS_MAX))
     this.host.process.at(noticedMs, () => {
       this.host.replica.detach(this)
-      this.host.quotaService.detach(this.#quotaRecipient)
+      this.host.services.quotas.detach(this.#quotaRecipient)
     })
   }
 

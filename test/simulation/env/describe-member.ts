@@ -1,7 +1,7 @@
 /** Describes a member's state for failure reports. */
 import type { Member } from './member.js'
 
-export function describeMember({ name, host, process, startError, log, disk }: Member): string {
+function describeMember({ name, host, process, startError, log, disk }: Member): string {
   if (process === null) return `${name} is down: ${startError ?? 'killed'}`
   if (host === null || log === null) return `${name} is starting`
   const { term, role, leader, commitIndex, lastIndex, peers } = log.status
@@ -10,3 +10,7 @@ export function describeMember({ name, host, process, startError, log, disk }: M
   const disks = disk.hanging ? ', its disk hangs' : ''
   return `${name} ${ready ? 'ready' : 'not ready'}, ${role} of ${leader} in ${term}, applied ${status.appliedIndex}, committed ${commitIndex}, last ${lastIndex}, ${inFlight} in flight, peers: ${matches}${disks}`
 }
+
+/** One indented line for each member. */
+export const describeMembers = (members: readonly Member[]): string =>
+  members.map((member) => `\n  ${describeMember(member)}`).join('')

@@ -1,24 +1,25 @@
 /**
- * A simulated member: the real state machine, store, log and replica, wired as in a server, on a simulated disk and
+ * A simulated member: the real state machine, store, log, replica and services, on a simulated disk and
  * clock. The hardware outlives the process, which can crash at any side effect and restart from what is on disk.
  */
 import { type PeerId, peerIdOf } from '@leasehold/protocol'
 import type { LogListener, ReplicatedLog } from '@leasehold/server/log'
 import type { MachineLimits } from '@leasehold/server/machine'
 import { silent, type Telemetry, type Transport } from '@leasehold/server/ports'
-import { createQuotas } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
+import { createServices } from '@leasehold/server/services'
 import { StorageError, type Store } from '@leasehold/server/storage'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import { type CommittedLog, WatchedMachine } from '../checkers/committed-log.js'
 import { withOverrides } from '../checkers/durable.js'
 import type { Invariants } from '../checkers/invariant.js'
 import type { LeadershipChecker } from '../checkers/leadership.js'
+import { type ReplyCheckerDeps, watchReplies } from '../checkers/replies.js'
 import type { Engine } from '../engines/engine.js'
 import type { FaultKind } from '../nemesis/fault-kinds.js'
 import type { Plan } from '../plan.js'
 import { Oscillator, ProcessClock } from './clocks.js'
-import type { Host } from './connection.js'
+import { type Host, LATENCY_MS_MAX } from './connection.js'
 import { SimulatedDisk } from './disk.js'
 import { Prng } from './prng.js'
 import { Process } from './process.js'
@@ -28,7 +29,9 @@ import type { Trace } from './trace.js'
 /** The event that a member logs when it cannot read data that its peers need. */
 const CORRUPTION_EVENT = 'own data damaged'
 
-export interface MemberDeps {
+export const urlOf = (member: string): string => `http://${member}.test`
+
+export interface MemberDeps extends ReplyCheckerDeps {
   readonly scheduler: Scheduler
   readonly trace: Trace
   readonly invariants: Invariants
@@ -143,6 +146,20 @@ export class Member {
     this.#exit(cause, null, allKept)
   }
 
+  /** Shuts the process down gracefully, like SIGTERM. It never resolves if the process crashes meanwhile. */
+  async stop(): Promise<void> {
+    const { host } = this
+    if (host === null) return
+    this.note('stopping')
+    this.host = null
+    await host.services.close()
+    // A disk fault may begin meanwhile. The process then exits anyway.
+    await host.replica.close().catch((error: Error) => this.note('failed to stop', error.message))
+    // The kernel still delivers what was sent.
+    await new Promise<void>((resolve) => host.process.after(LATENCY_MS_MAX, resolve))
+    this.#exit('stopped', null, true)
+  }
+
   /** Adds an event of this member to the trace. */
   note(what: string, ...words: string[]): void {
     this.#deps.trace.note(this.#deps.scheduler.nowMs, what, this.name, ...words)
@@ -191,12 +208,15 @@ export class Member {
     this.#flushesBefore = store.flushes
     this.machine = machine
     this.log = log
-    const deps = { ...shared, store, random, log, freshMachine, memberId: this.name }
+    const deps = { ...shared, store, random, log, freshMachine, memberId: this.name, url: urlOf(this.name) }
     const replica: Replica = await createReplica({ ...plan.replica, ...deps })
     if (!process.alive) return
+    const services = createServices({ replica, clock, random: this.#quotaRng.fork(), telemetry: silent })
+    await services.load()
+    if (!process.alive) return
     this.note('serving')
-    const quotaService = createQuotas({ replica, clock, random: this.#quotaRng.fork(), telemetry: silent })
-    this.host = { name: this.name, process, replica, quotaService, clock }
+    this.host = { name: this.name, process, replica, services, clock }
+    watchReplies(this.host, this.#deps)
   }
 
   /** Returns a transport on which each send is a possible crash point. */

@@ -1,6 +1,15 @@
 /** The fault kinds of each engine. A run of many seeds fails if one of them never occurred. */
 import type { EngineName } from '../engines/engine.js'
 
+/** The applications' own faults (application-faults.ts). They also occur while the cluster is healthy. */
+const APPLICATION_FAULTS = [
+  'event loop busy',
+  'event loop stalled',
+  'slow handshake',
+  'application shut down',
+  'application killed',
+] as const
+
 const RAFT_FAULTS = [
   'client link break',
   'client cut off',
@@ -29,7 +38,9 @@ const RAFT_FAULTS = [
   'disk wiped',
   'member joins',
   'member removed',
-  // The rest are not injected directly: see INDIRECT_FAULTS.
+  // The nemesis does not inject the rest: see INDIRECT_FAULTS.
+  ...APPLICATION_FAULTS,
+  'graceful restart',
   'write completed in a crash',
   'unsynced write lost',
   'snapshot installed',
@@ -99,8 +110,10 @@ export const COUNTED_PER_TRIGGER: ReadonlySet<FaultKind> = new Set([
   ...REQUEST_FAULTS,
 ])
 
-/** Consequences of other faults: a crash completes or loses a write, or a member lags enough to need a snapshot. */
+/** Faults with a schedule of their own, and consequences of other faults, such as a write that a crash loses. */
 export const INDIRECT_FAULTS: ReadonlySet<FaultKind> = new Set([
+  ...APPLICATION_FAULTS,
+  'graceful restart',
   'write completed in a crash',
   'unsynced write lost',
   'snapshot installed',

@@ -16,7 +16,8 @@ import { LeaderChurn } from './leader-churn.js'
 export interface ClientNetwork {
   /** Breaks a random connection. Returns false if there is none. */
   breakOne(): boolean
-  cut(client: number, member: string, direction: 'both' | 'toMember' | 'toClient'): () => void
+  /** Cuts a random client off from the member. Returns an undo function. */
+  cut(member: string, direction: 'both' | 'toMember' | 'toClient'): () => void
 }
 
 /** An undo function if the fault lasts, undefined if it is one-off, or null if there is nothing to count yet. */
@@ -59,6 +60,7 @@ export class Nemesis {
   readonly #clientNetwork: ClientNetwork
   readonly #network: VirtualNetwork
   readonly #onDisruption: () => void
+  readonly #onFault: () => void
   readonly #rng: Prng
   /** Undo functions of the active faults. */
   readonly #active = new Set<() => void>()
@@ -78,6 +80,8 @@ export class Nemesis {
       engine: Engine
       /** Called when the leader is given a task that disrupts its normal work. */
       onDisruption: () => void
+      /** Called when a fault takes effect. */
+      onFault: () => void
     },
     rng: Prng,
   ) {
@@ -88,6 +92,7 @@ export class Nemesis {
     this.#clientNetwork = deps.clientNetwork
     this.#network = deps.network
     this.#onDisruption = deps.onDisruption
+    this.#onFault = deps.onFault
     this.#rng = rng
     deps.network.onLinkBroken = (from) => this.#onLinkBroken(from)
     this.#degradedLinks = new DegradedLinks(deps.network.settings, rng)
@@ -100,6 +105,10 @@ export class Nemesis {
       leader: () => this.#leader,
     }
     this.#engineFaults = deps.engine.createFaults(context, rng)
+  }
+
+  get hasActiveFault(): boolean {
+    return this.#active.size > 0
   }
 
   /** Injects faults until `enough` returns true. */
@@ -157,6 +166,7 @@ export class Nemesis {
   #note(kind: FaultKind, member: string): void {
     this.#trace.note(this.#scheduler.nowMs, 'fault', kind, member)
     this.count(kind)
+    this.#onFault()
   }
 
   count(kind: FaultKind): void {
@@ -209,7 +219,7 @@ export class Nemesis {
 
   #cutOffClient(kind: FaultKind, member: Member): () => void {
     const direction = kind === 'client cut off' ? 'both' : this.#rng.pick(['toMember', 'toClient'] as const)
-    return this.#clientNetwork.cut(this.#rng.int(this.#plan.clients), member.name, direction)
+    return this.#clientNetwork.cut(member.name, direction)
   }
 
   #partition(kind: FaultKind, a: Member, b: Member): StartedFault {

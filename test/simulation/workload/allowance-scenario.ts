@@ -2,24 +2,25 @@
  * The allowance scenario: the workload and the checker of chaos runs, on real clients. Besides the seed's faults, the
  * clients lose replies, all members crash at once, and one member's wall clock keeps jumping by a year.
  */
-import { checkQuotaSpec, OK, OP } from '@leasehold/protocol'
+import type { Client } from '@leasehold/client'
 import { type AllowanceCounts, checkAllowances } from '../../chaos/allowance-checker.js'
 import { ALLOWANCE_QUOTAS } from '../../chaos/allowance-history.js'
 import { AllowanceWorkload } from '../../chaos/allowance-workload.js'
 import type { Invariants } from '../checkers/invariant.js'
-import { ClientLinks } from '../env/client-links.js'
+import type { ClientLinks } from '../env/client-links.js'
+import { ClientMachine } from '../env/client-machine.js'
 import { RATE_ERROR, START_WALL_MS, WALL_SKEW_MS } from '../env/clocks.js'
 import type { Member } from '../env/member.js'
 import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Plan } from '../plan.js'
-import type { Client } from './client.js'
 
 export interface AllowanceScenarioDeps {
   readonly scheduler: Scheduler
   readonly invariants: Invariants
   readonly plan: Plan
   readonly members: readonly Member[]
+  readonly links: ClientLinks
 }
 
 const YEAR_MS = 365 * 86_400_000
@@ -36,7 +37,7 @@ const FINISH_MS_MAX = 120_000
 const REFUND_MS_MAX = 15_000
 
 export class AllowanceScenario {
-  readonly links: ClientLinks
+  readonly #admin: Client
   readonly #sim: AllowanceScenarioDeps
   readonly #rng: Prng
   readonly #workload: AllowanceWorkload
@@ -48,15 +49,17 @@ export class AllowanceScenario {
   #healed = false
 
   constructor(sim: AllowanceScenarioDeps, rng: Prng) {
-    const { scheduler, members, plan } = sim
+    const { scheduler, members, plan, links } = sim
     this.#sim = sim
     this.#rng = rng
     this.#wrong = members.length < 3 ? null : rng.pick(members)
     this.#startMs = START_WALL_MS - rng.int(plan.faultyMs)
     for (const { oscillator } of members) oscillator.jump(this.#startMs - START_WALL_MS)
-    this.links = new ClientLinks(scheduler, members, rng.fork())
+    const createClient = (name: string, timeout?: number): Client =>
+      new ClientMachine(links, { name }, rng.fork()).createClient({ name, timeout })
+    this.#admin = createClient('admin')
     this.#workload = new AllowanceWorkload({
-      clients: TIMEOUTS_MS.map((timeout, at) => this.links.createClient({ name: `taker-${at}`, timeout })),
+      clients: TIMEOUTS_MS.map((timeout, at) => createClient(`taker-${at}`, timeout)),
       roundMs: ROUND_MS,
       random: () => rng.next(),
       nowMs: () => this.#startMs + scheduler.nowMs,
@@ -64,11 +67,10 @@ export class AllowanceScenario {
     })
   }
 
-  /** `admin` creates the quotas. */
-  begin(admin: Client): void {
-    const { scheduler, invariants, plan, members } = this.#sim
-    this.links.replyLossRate = this.#rng.pick([0.01, 0.05])
-    this.#run(admin).catch((error: Error) => invariants.fail(`the allowance workload threw: ${error.stack}`))
+  begin(): void {
+    const { scheduler, invariants, plan, members, links } = this.#sim
+    links.replyLossRate = this.#rng.pick([0.01, 0.05])
+    this.#run().catch((error: Error) => invariants.fail(`the allowance workload threw: ${error.stack}`))
     void this.#jumpLoop()
     void this.#partitionLoop()
     scheduler.after(this.#rng.int(plan.faultyMs), () => {
@@ -78,8 +80,8 @@ export class AllowanceScenario {
 
   heal(): void {
     this.#healed = true
-    this.links.replyLossRate = 0
-    for (const { network } of this.links.all) network.heal()
+    this.#sim.links.replyLossRate = 0
+    for (const network of this.#sim.links.networks) network.heal()
     this.#setClockError(0)
   }
 
@@ -99,11 +101,10 @@ export class AllowanceScenario {
     return counts
   }
 
-  async #run(admin: Client): Promise<void> {
+  async #run(): Promise<void> {
     for (const [name, quota] of Object.entries(ALLOWANCE_QUOTAS)) {
-      const spec = checkQuotaSpec({ ...quota, perKey: true })
-      const command = { op: OP.quotaSet, principal: admin.name, name, spec, request: null }
-      while ((await admin.call(() => command))?.code !== OK);
+      const create = () => this.#admin.setQuota(name, { ...quota, perKey: true }).catch(() => null)
+      while ((await create()) === null) await this.#sim.scheduler.sleep(ROUND_MS)
     }
     while (this.#hasOnlyWrongClock()) await this.#sim.scheduler.sleep(1)
     await this.#workload.run()
@@ -132,7 +133,7 @@ export class AllowanceScenario {
   async #partitionLoop(): Promise<void> {
     const { scheduler } = this.#sim
     while (!this.#healed) {
-      const { network } = this.#rng.pick(this.links.all)
+      const network = this.#rng.pick(this.#sim.links.networks)
       network.partition()
       await scheduler.sleep(this.#rng.int(PARTITION_EVERY_MS_MAX))
       network.heal()

@@ -1,10 +1,14 @@
 /**
- * The lease workload: clients acquire, wait, claim, renew, transfer, release, cancel, restart, read and revoke. Some
- * names are exclusive, and the others are shared with equal or mixed `slots`.
+ * The lease workload: programs that use the shipped client as its manual shows. Contenders compete for a few names, of
+ * which some are exclusive and the others shared with equal or mixed `slots`. Daemons hold a lease with a long TTL for
+ * the whole run, and meanwhile wait for another.
  */
-import { type Acquire, fencingToken, leaseInfoOf, OFFERED, OK, OP, type Revoke } from '@leasehold/protocol'
-import { tokenOf } from '../../support/replies.js'
-import type { Client } from './client.js'
+import { type AcquireOptions, type Lease, NotTransferredError } from '@leasehold/client'
+import type { Acquire } from '@leasehold/protocol'
+import type { Prng } from '../env/prng.js'
+import type { Plan } from '../plan.js'
+import { Application, type Program } from './application.js'
+import type { ApplicationProcess, ProcessDeps } from './application-process.js'
 
 /** The values of `slots` that acquires of each name choose from. Earlier names are more contended. */
 const SLOTS: Readonly<Record<string, readonly number[]>> = {
@@ -16,113 +20,261 @@ const SLOTS: Readonly<Record<string, readonly number[]>> = {
   'cold/f': [1],
 }
 export const NAMES = Object.keys(SLOTS)
+const DAEMONS = 2
 /** The most grants, offers and lock-delays that can exist at once. */
-export const HOLDERS_MAX = Object.values(SLOTS).reduce((sum, slots) => sum + Math.max(...slots), 0)
-const TTLS_MS = [300, 800, 1_500, 3_000, 6_000]
+export const HOLDERS_MAX = Object.values(SLOTS).reduce((sum, slots) => sum + Math.max(...slots), DAEMONS + 1)
+export const THINK_MS = 300
+const CONTENDER_TTLS_MS = [2_000, 3_000, 6_000]
+const DAEMON_TTLS_MS = [10_000, 30_000]
 const WAITS_MS = [0, 0, 500, 2_000, 6_000]
-const THINK_MS = 300
+const STEP_MS_MAX = 300
+/** How long work may take to stop. */
+const CLEANUP_MS_MAX = 300
+const HOUR_MS = 3_600_000
 
-export async function runLeaseWorkload(client: Client, clients: number): Promise<void> {
-  const { rng, sim } = client
-  while (!sim.finishing) {
-    await sim.scheduler.sleep(rng.tailed(THINK_MS, 10 * THINK_MS))
-    const roll = rng.next()
-    // Skew toward the first names, to create contention.
-    const name = NAMES[Math.min(rng.int(NAMES.length), rng.int(NAMES.length))]!
-    if (roll < 0.15) await client.get(name)
-    else if (roll < 0.18) await revoke(client, name)
-    else if (roll < 0.2) client.restart()
-    else await runLease(client, name, clients)
-  }
-}
+/** Skewed toward the first names, to create contention. */
+export const pickName = (rng: Prng): string => NAMES[Math.min(rng.int(NAMES.length), rng.int(NAMES.length))]!
 
-/** Revokes all holders, or one that a read returned, which may be gone by then. */
-async function revoke(client: Client, name: string): Promise<void> {
-  const view = client.rng.chance(0.5) ? await client.get(name) : null
-  const target = { name, ...(view ? { token: client.rng.pick(leaseInfoOf(view).holders).token } : {}) }
-  const { token, done } = client.request()
-  const answer = await client.call(
-    (): Revoke => ({ op: OP.revoke, principal: client.name, ...target, request: token() }),
-  )
-  if (answer !== null) done()
-}
+type Terms = Pick<Acquire, 'waitMs' | 'priority' | 'lockDelayMs' | 'meta'> & { readonly slots: number }
 
-const holderOf = (number: number): string => `h${number}`
-
-/** Runs one lease from acquire to its end. */
-async function runLease(client: Client, name: string, clients: number): Promise<void> {
-  const { rng } = client
-  const slots = rng.pick(SLOTS[name]!)
-  const params: Omit<Acquire, 'request'> = {
-    op: OP.acquire,
-    principal: client.name,
-    name,
-    holder: holderOf(client.number),
-    ttlMs: rng.pick(TTLS_MS),
+export function pickTerms(rng: Prng, name: string): Terms {
+  return {
+    slots: rng.pick(SLOTS[name]!),
     waitMs: rng.pick(WAITS_MS),
     priority: rng.chance(0.8) ? 0 : rng.int(5) - 2,
     lockDelayMs: rng.chance(0.9) ? 0 : rng.int(1_500),
-    meta: rng.chance(0.8) ? null : `at ${client.name}`,
-    ...(slots > 1 ? { slots } : {}),
+    meta: rng.chance(0.8) ? null : `for ${name}`,
   }
-  const { token: request, key, scope, done } = client.request()
-  let cancelled = false
-  let grantedToken: number | null = null
-  const onGrant = (token: number): boolean => {
-    if (!cancelled) grantedToken = token
-    return !cancelled
-  }
-  const acquiring = client.call((): Acquire => ({ ...params, request: request() }), params.waitMs, onGrant)
-  const cancel = async (): Promise<void> => {
-    cancelled = true
-    if (grantedToken !== null) client.sim.mutualExclusion.recordRelease(grantedToken)
-    const answer = await client.call(() => ({ op: OP.cancelWait, principal: client.name, scope, key }))
-    if (answer !== null) done()
-  }
-  // Some waiters cancel.
-  const cancellation =
-    params.waitMs > 0 && rng.chance(0.15)
-      ? client.sim.scheduler.sleep(rng.between(0, params.waitMs)).then(cancel)
-      : Promise.resolve()
-  const answer = await acquiring
-  await cancellation
-  if (answer === null) {
-    // After a timeout, half of the clients cancel and the rest disappear.
-    if (!cancelled && rng.chance(0.5)) await cancel()
-    return
-  }
-  done()
-  if (cancelled || (answer.code !== OK && answer.code !== OFFERED)) return
-  await use(client, name, tokenOf(answer), answer.code === OFFERED, params.ttlMs, clients)
 }
 
-async function use(client: Client, name: string, raw: number, offered: boolean, ttlMs: number, clients: number) {
-  const { rng, sim } = client
-  const { mutualExclusion, scheduler } = sim
-  const token = fencingToken(raw)
-  const principal = client.name
-  const renew = () => client.call(() => ({ op: OP.renew, principal, name, token }))
-  // Some clients never claim their offer.
-  if (offered && rng.chance(0.1)) return
-  if (offered && (await renew())?.code !== OK) return
-  for (let uses = rng.int(4); uses > 0; uses--) {
-    await scheduler.sleep(ttlMs * rng.between(0, 0.7))
-    if ((await renew())?.code !== OK) return
+export function createLeaseApplications(sim: ProcessDeps, plan: Plan, rng: Prng): Application[] {
+  const holders = Array.from({ length: plan.contenders }, (_, at) => `contender${at}`)
+  const loops = Array.from({ length: plan.loopsPerClient }, (): Program => (process) => contend(process, holders))
+  const contenders = holders.map((name) => new Application(sim, name, rng.pick(CONTENDER_TTLS_MS), loops, rng.fork()))
+  const daemons = Array.from(
+    { length: DAEMONS },
+    (_, at) => new Application(sim, `daemon${at}`, rng.pick(DAEMON_TTLS_MS), [holdOwnLease, standBy], rng.fork()),
+  )
+  return [...contenders, ...daemons]
+}
+
+interface Job {
+  readonly durationMs: number
+  /** If undefined, the work calls `ensure()` before each step instead. */
+  readonly renewFor: number | undefined
+}
+
+/** Most jobs are short, which keeps the names busy. The others need renewals, and a few outlast their `renewFor`. */
+function pickJob({ rng, ttlMs }: ApplicationProcess): Job {
+  const durationMs = rng.between(0, rng.chance(0.75) ? STEP_MS_MAX : 1.5 * ttlMs)
+  return { durationMs, renewFor: rng.chance(0.5) ? undefined : rng.chance(0.9) ? HOUR_MS : 1 + rng.int(ttlMs) }
+}
+
+function pickOptions(process: ApplicationProcess, name: string): AcquireOptions & { readonly signal: AbortSignal } {
+  const { rng, ttlMs: ttl } = process
+  const { slots, waitMs: wait, priority, lockDelayMs: lockDelay, meta } = pickTerms(rng, name)
+  // Some cancellations race with the grant, and others come during the wait or the work.
+  const signal = rng.chance(0.15) ? process.abortAfter(rng.between(0, rng.pick([10, wait, ttl]))) : process.signal
+  return { ttl, slots, wait, priority, lockDelay, meta: meta ?? undefined, signal }
+}
+
+/** Works in short steps until the job is done, the signal aborts or a lease ends. */
+async function runSteps(process: ApplicationProcess, leases: readonly Lease[], job: Job, signal?: AbortSignal) {
+  const { rng, sim, client, ttlMs } = process
+  const untilMs = sim.scheduler.nowMs + job.durationMs
+  const checkKept = (): void => {
+    if (!client.closed) for (const lease of leases) process.leases.checkKept(lease)
   }
-  await scheduler.sleep(rng.between(0, ttlMs / 4))
-  const end = rng.next()
-  // Some holders stop renewing, and some of those renew too late.
-  if (end < 0.25) {
-    if (end > 0.15) return
-    await scheduler.sleep(ttlMs * rng.between(0.8, 2))
-    await renew()
-    return
+  do {
+    try {
+      if (job.renewFor === undefined) await Promise.all(leases.map((lease) => lease.ensure(ttlMs / 4)))
+      await process.sleep(rng.between(0, Math.min(STEP_MS_MAX, ttlMs / 10)))
+    } finally {
+      checkKept()
+    }
+  } while (process.isRunning && sim.scheduler.nowMs < untilMs && !signal?.aborted && leases.every(isHeld))
+}
+
+const isHeld = (lease: Lease): boolean => lease.remainingMs() > 0
+
+/** The work that the client is given. If it is interrupted, it takes a while to stop. */
+async function work(process: ApplicationProcess, leases: readonly Lease[], job: Job, signal: AbortSignal) {
+  for (const lease of leases) process.leases.add(lease)
+  const end = process.leases.beginWork(leases)
+  try {
+    await runSteps(process, leases, job, signal)
+  } finally {
+    if (signal.aborted || !process.isRunning) await process.sleep(process.rng.int(CLEANUP_MS_MAX))
+    end()
   }
-  mutualExclusion.recordRelease(raw)
-  if (end < 0.45) {
-    const to = holderOf(rng.int(clients))
-    const transferred = await client.call(() => ({ op: OP.transfer, principal, name, token, to }))
-    if (transferred?.code === OK) return
+}
+
+/** Starts a transfer or a handover. If the recipient is not waiting, uses the lease a little more and releases it. */
+async function passOn(process: ApplicationProcess, method: string, start: () => Promise<void>): Promise<void> {
+  await process.call(method, () =>
+    start().catch(async (error: unknown) => {
+      if (!(error instanceof NotTransferredError)) throw error
+      process.leases.observeEnds()
+      process.sim.mutualExclusion.recordKept(error.kept.token)
+      process.leases.add(error.kept)
+      await process.sleep(process.rng.int(STEP_MS_MAX / 4))
+      await error.kept.release()
+    }),
+  )
+}
+
+/** Hands the lease over from outside its work, at any moment. A short `drain` gives up waiting. */
+async function handOverLater(process: ApplicationProcess, lease: Lease, job: Job, holders: readonly string[]) {
+  const { rng } = process
+  await process.sleep(rng.between(0, job.durationMs))
+  if (lease.lost !== null) return
+  const options = { ...(rng.chance(0.2) && { drain: 50 }), ...(rng.chance(0.4) && { to: rng.pick(holders) }) }
+  await passOn(process, 'handover', () => process.leases.handOver(lease, options))
+}
+
+type Operation = (process: ApplicationProcess, name: string, holders: readonly string[]) => Promise<unknown>
+
+const useAcquire: Operation = async (process, name, holders) => {
+  const { client, rng } = process
+  const options = pickOptions(process, name)
+  const method = rng.pick(['acquire', 'tryAcquire'] as const)
+  const lease = await process.call(method, () => client[method](name, options), options.signal)
+  if (!lease) return
+  process.leases.add(lease)
+  const job = pickJob(process)
+  const { renewFor } = job
+  if (renewFor === undefined) await process.call('ensure', () => runSteps(process, [lease], job))
+  else {
+    const handover = rng.chance(0.5) ? handOverLater(process, lease, job, holders) : null
+    await process.call('run', () => lease.run((signal) => work(process, [lease], job, signal), { renewFor }))
+    await handover
   }
-  await client.call(() => ({ op: OP.release, principal, name, token }))
+  if (rng.chance(0.4) && isHeld(lease)) await passOn(process, 'transfer', () => lease.transfer(rng.pick(holders)))
+  else await process.call('release', () => lease.release())
+}
+
+const useWithLease: Operation = async (process, name, holders) => {
+  const job = pickJob(process)
+  const options = { ...pickOptions(process, name), renewFor: job.renewFor }
+  const handOver = process.rng.chance(0.3) ? laterHandover(process, job, holders) : null
+  const run = () =>
+    process.client.withLease(name, options, (lease, signal) => {
+      handOver?.begin(lease)
+      return work(process, [lease], job, signal)
+    })
+  await process.call('withLease', run, options.signal)
+  await handOver?.end()
+}
+
+/** Like a signal handler, it runs outside the work's async context: a handover from inside would not wait for it. */
+function laterHandover(process: ApplicationProcess, job: Job, holders: readonly string[]) {
+  let begin: (lease: Lease | null) => void = () => {}
+  const done = new Promise<Lease | null>((resolve) => {
+    begin = resolve
+  }).then((lease) => lease && handOverLater(process, lease, job, holders))
+  const end = (): Promise<unknown> => {
+    begin(null)
+    return done
+  }
+  return { begin, end }
+}
+
+const useWithLeases: Operation = (process, name) => {
+  const job = pickJob(process)
+  const options = { ...pickOptions(process, name), renewFor: job.renewFor }
+  const other = process.rng.pick(NAMES.filter((one) => one !== name))
+  const names = [name, { name: other, slots: process.rng.pick(SLOTS[other]!) }]
+  const run = () =>
+    process.client.withLeases(names, options, (group, signal) => work(process, group.leases, job, signal))
+  return process.call('withLeases', run, options.signal)
+}
+
+const useLead: Operation = async (process, name, holders) => {
+  const { rng, ttlMs } = process
+  const job = { ...pickJob(process), durationMs: rng.between(0, ttlMs / 2) }
+  const { wait: _wait, ...options } = pickOptions(process, name)
+  const signal = rng.chance(0.7) ? process.abortAfter(rng.between(0, ttlMs)) : options.signal
+  const handOver = rng.chance(0.4) ? laterHandover(process, job, holders) : null
+  await lead(process, name, { ...options, signal }, job, (lease) => {
+    handOver?.begin(lease)
+    return rng.chance(0.5)
+  })
+  await handOver?.end()
+}
+
+/** `onRound` is called before each round, and returns whether another should follow. */
+function lead(
+  process: ApplicationProcess,
+  name: string,
+  options: AcquireOptions,
+  job: Job,
+  onRound: (lease: Lease) => boolean,
+): Promise<unknown> {
+  const { scheduler } = process.sim
+  let sinceMs = scheduler.nowMs
+  const onError = (error: unknown): void => process.checkError('lead', sinceMs, error)
+  const run = () =>
+    process.client.lead(name, { ...options, renewFor: job.renewFor, onError }, async (lease, signal) => {
+      // An error of this round may be due to whatever happened since the last renewal.
+      sinceMs = scheduler.nowMs - lease.ttlMs
+      const isRepeated = onRound(lease)
+      await work(process, [lease], job, signal)
+      return isRepeated && process.isRunning ? 'again' : 'stop'
+    })
+  return process.call('lead', run, options.signal)
+}
+
+async function read(process: ApplicationProcess, name: string): Promise<number[]> {
+  const { scheduler, history } = process.sim
+  const calledMs = scheduler.nowMs
+  const info = await process.call('get', () => process.client.get(name))
+  const tokens = (info?.holders ?? []).flatMap(({ token, state }) => (state === 'delayed' ? [] : [token]))
+  if (info !== undefined) history.recordRead(name, calledMs, tokens)
+  return tokens
+}
+
+/** Revokes all holders, or one that a read returned, which may be gone by then. */
+const revoke: Operation = async (process, name) => {
+  const tokens = process.rng.chance(0.5) ? await read(process, name) : []
+  await process.call('revoke', () => process.client.revoke(name, { token: process.rng.pick(tokens) }))
+}
+
+const WEIGHTS: readonly (readonly [Operation, number])[] = [
+  [useAcquire, 10],
+  [useWithLease, 8],
+  [useWithLeases, 3],
+  [useLead, 3],
+  [read, 5],
+  [revoke, 1],
+]
+const OPERATIONS = WEIGHTS.flatMap(([operation, weight]) => Array.from({ length: weight }, () => operation))
+
+async function contend(process: ApplicationProcess, holders: readonly string[]): Promise<void> {
+  const { rng } = process
+  while (process.isRunning) {
+    await rng.pick(OPERATIONS)(process, pickName(rng), holders)
+    await process.sleep(rng.tailed(THINK_MS, 10 * THINK_MS))
+  }
+}
+
+async function holdOwnLease(process: ApplicationProcess): Promise<void> {
+  const { client, rng, signal, ttlMs: ttl } = process
+  while (process.isRunning) {
+    const job = { durationMs: HOUR_MS, renewFor: rng.pick([undefined, HOUR_MS]) }
+    const options = { ttl, wait: Number.POSITIVE_INFINITY, renewFor: job.renewFor, signal }
+    const run = () =>
+      client.withLease(`daemon/${client.holder}`, options, (lease, stop) => work(process, [lease], job, stop))
+    await process.call('withLease', run, signal)
+    await process.sleep(THINK_MS)
+  }
+}
+
+/** One daemon leads, and the other waits. */
+async function standBy(process: ApplicationProcess): Promise<void> {
+  const { rng, signal, ttlMs: ttl } = process
+  while (process.isRunning) {
+    const job = { durationMs: rng.between(0, 2 * ttl), renewFor: rng.pick([undefined, HOUR_MS]) }
+    await lead(process, 'daemon/leader', { ttl, signal }, job, () => true)
+    await process.sleep(THINK_MS)
+  }
 }

@@ -10,7 +10,7 @@ import type { Invariants } from '../checkers/invariant.js'
 import type { Member } from '../env/member.js'
 import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
-import type { Client } from './client.js'
+import type { StandIn } from './stand-in.js'
 
 export interface PoolWorkloadDeps {
   readonly scheduler: Scheduler
@@ -45,14 +45,14 @@ export class PoolWorkload {
   }
 
   /** Starts the workload, which runs until the simulation finishes. */
-  begin(clients: readonly Client[]): void {
+  begin(clients: readonly StandIn[]): void {
     void this.#manage(clients[0]!)
     void this.#operate(clients.at(-1)!, this.#rng.fork())
     for (let i = 0; i < WORKERS; i++) void this.#runWorker(clients[i % clients.length]!, `w${i}`, this.#rng.fork())
     for (let i = 0; i < READERS; i++) void this.#read(this.#rng.fork())
   }
 
-  async #manage(client: Client): Promise<void> {
+  async #manage(client: StandIn): Promise<void> {
     const { scheduler } = this.#sim
     while (!this.#sim.finishing) {
       const spec = checkPoolSpec({
@@ -69,7 +69,7 @@ export class PoolWorkload {
   }
 
   /** Cordons workers, and stores shard sizes for one tenant more than the pool has room for. */
-  async #operate(client: Client, rng: Prng): Promise<void> {
+  async #operate(client: StandIn, rng: Prng): Promise<void> {
     const target = { principal: client.name, name: POOL, request: null }
     while (!this.#sim.finishing) {
       const cordon = { op: OP.workerCordon, ...target, worker: `w${rng.int(WORKERS)}`, cordoned: rng.chance(0.4) }
@@ -82,7 +82,7 @@ export class PoolWorkload {
   }
 
   /** Runs successive processes under one worker ID. Each checks in for a while, then crashes or leaves. */
-  async #runWorker(client: Client, worker: string, rng: Prng): Promise<void> {
+  async #runWorker(client: StandIn, worker: string, rng: Prng): Promise<void> {
     const { scheduler, invariants } = this.#sim
     const ttlMs = rng.pick(TTLS_MS)
     const identity = { principal: client.name, name: POOL, worker }

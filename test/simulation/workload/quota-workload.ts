@@ -1,22 +1,22 @@
 /**
- * The quota workload. Some clients send every take to a member. Others draw (prefetch) tokens and spend them locally,
- * up to the last moment their own clock allows. Each admission is recorded in true time, even if the reply is lost, and
- * the quota's bound is checked over every interval. Quotas are also paused, and a key is blocked.
+ * The quota workload. Applications make every kind of take through the shipped client, and a stand-in hoards tokens.
+ * Each admission is recorded in true time where it is decided, even if the reply is lost, and the quota's bound is
+ * checked over every interval. Quotas are also paused, and a key is blocked.
  */
 import { validityMs } from '@leasehold/client/internals'
-import type { Bandwidth, TakeMode } from '@leasehold/protocol'
-import { DRAW_STOCK, DRAWN, ERRORS, LIMITS, OK, OP, QUOTA_DEFAULTS, TAKE, TAKEN } from '@leasehold/protocol'
+import type { Bandwidth, TakeRequest } from '@leasehold/protocol'
+import { DRAWN, ERRORS, LIMITS, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { Admissions } from '#bench/measure/admissions.js'
-import { SuspensionChecker, type SuspensionCheckerDeps } from '../checkers/suspensions.js'
+import { type Route, SuspensionChecker, type SuspensionCheckerDeps } from '../checkers/suspensions.js'
 import { RATE_ERROR } from '../env/clocks.js'
-import type { Connection } from '../env/connection.js'
+import type { Connection, Host } from '../env/connection.js'
 import type { Prng } from '../env/prng.js'
-import type { Client } from './client.js'
+import { Application, type Program } from './application.js'
+import type { ApplicationProcess, ProcessDeps } from './application-process.js'
 
-export interface QuotaWorkloadDeps extends SuspensionCheckerDeps {
-  readonly finishing: boolean
+export interface QuotaWorkloadDeps extends SuspensionCheckerDeps, ProcessDeps {
   /** Opens a new connection to a serving member. Returns null if there is none. */
-  openConnection(number: number): Connection | null
+  openConnection(): Connection | null
 }
 
 interface QuotaPlan {
@@ -27,15 +27,18 @@ interface QuotaPlan {
 }
 
 const SECOND_MS = 1_000
-const DRAWERS = 2
-const TAKERS = 2
-const SPENT_AT_ONCE_MAX = 4
+/** Scales the faults of these applications, which hold no lease. */
+const TTL_MS = 3_000
+/** No burst is smaller. */
+const COST_MAX = 2
+const WAIT_MS = 5_000
 /** Maximum time that other clients pause while one hoards drawn tokens. */
 const HOARD_MS_MAX = 8_000
 /** Longer than any allotment. */
 const SUSPEND_MS_MAX = 7_000
 const TAKES_AFTER_HOARD = 3
 const KEYED_NAME = 'quota/keys'
+const METERED_NAME = 'quota/metered'
 const KEYED: Bandwidth = { tokens: 20, perMs: SECOND_MS, burst: 20 }
 
 /** Returns small quotas, so that every token matters, under a parent that is tighter than its children combined. */
@@ -55,12 +58,15 @@ function boundOf([one, other]: QuotaPlan['variants']): Bandwidth {
 }
 
 export class QuotaWorkload {
+  readonly applications: readonly Application[]
   readonly #sim: QuotaWorkloadDeps
   readonly #rng: Prng
   readonly #plans: readonly QuotaPlan[]
   readonly #admissions = new Map<string, Admissions>()
   readonly #suspensions: SuspensionChecker
+  #created = false
   #keyedWasPaused = false
+  #keyedTurns = 0
   #ids = 0
   #hoarding = false
   admitted = 0
@@ -73,65 +79,92 @@ export class QuotaWorkload {
     this.#plans = createPlans(rng)
     for (const { name, variants } of this.#plans)
       this.#admissions.set(name, new Admissions([boundOf(variants)], 0, 1 + RATE_ERROR))
+    const create = (name: string, ...programs: Program[]) => new Application(sim, name, TTL_MS, programs, rng.fork())
+    const takeLocally = this.#repeat(250, (process) => this.#takeLocally(process))
+    const takeAtMember = this.#repeat(300, (process) => this.#takeAtMember(process))
+    const takeByKey = this.#repeat(200, (process) => this.#takeByKey(process))
+    const suspend = this.#repeat(12_000, (process) => this.#suspend(process))
+    this.applications = [
+      create('operator', (process) => this.#manage(process), suspend),
+      create('taker0', takeLocally, takeAtMember),
+      create('taker1', takeLocally, takeAtMember, takeByKey),
+    ]
   }
 
-  /** Starts the workload, which runs until the simulation finishes. The first client manages the quotas. */
-  begin(clients: readonly Client[]): void {
-    void this.#manage(clients[0]!)
-    for (let i = 0; i < TAKERS; i++) void this.#takeLoop(clients.length + i, this.#rng.fork())
-    for (let i = 0; i < DRAWERS; i++) void this.#drawLoop(clients.length + TAKERS + i, this.#rng.fork())
-    void this.#hoard(clients.length + TAKERS + DRAWERS, this.#rng.fork())
-    void this.#takeByKeyLoop(clients.length + TAKERS + DRAWERS + 1, this.#rng.fork())
-    void this.#suspendLoop(clients[1]!, this.#rng.fork())
+  /** Starts the stand-in, which runs until the simulation finishes. */
+  begin(): void {
+    void this.#hoard(this.#rng.fork())
+  }
+
+  /** Checks a take that a member has decided. */
+  checkTake(host: Host, { mode, items }: TakeRequest, code: number, fields: readonly unknown[]): void {
+    for (const { quota, key, cost } of mode === TAKE.check ? [] : items) {
+      if (key === null) {
+        if (code === OK) this.#admit(quota, mode === TAKE.upTo ? TAKEN.decode(fields).taken : cost, host)
+        continue
+      }
+      if (code === OK) this.admittedByKey++
+      if (code === OK) this.#suspensions.check(quota, key, host)
+      this.#sim.invariants.check(
+        code !== ERRORS.QUOTA_EXCEEDED.wire || key === 'heavy' || this.#keyedWasPaused,
+        () => `${key} was denied although it requested at most half a burst`,
+      )
+    }
+  }
+
+  /** Returns a program that runs `turn` at random intervals, once the quotas exist. */
+  #repeat(pauseMsMax: number, turn: Program): Program {
+    return async (process) => {
+      for (await process.sleep(process.rng.int(pauseMsMax)); process.isRunning; ) {
+        if (this.#created) await turn(process)
+        await process.sleep(process.rng.between(5, pauseMsMax))
+      }
+    }
   }
 
   /** Creates the quotas and changes them periodically. */
-  async #manage(client: Client): Promise<void> {
-    const { scheduler } = this.#sim
-    const set = async ({ name, parent, variants }: QuotaPlan, variant: 0 | 1) => {
-      const spec = { ...QUOTA_DEFAULTS, bandwidths: [variants[variant]], parent }
-      const make = () => ({ op: OP.quotaSet, principal: client.name, name, spec, request: null })
-      await client.call(make)
+  async #manage(process: ApplicationProcess): Promise<void> {
+    const { client, rng } = process
+    const set = ({ name, parent, variants }: QuotaPlan, variant: 0 | 1) =>
+      client.setQuota(name, { bandwidths: [variants[variant]], parent })
+    while (!this.#created && process.isRunning) {
+      await process.sleep(SECOND_MS)
+      await process.call('setQuota', async () => {
+        for (const plan of this.#plans) await set(plan, 0)
+        await client.setQuota(KEYED_NAME, { bandwidths: [KEYED], perKey: true })
+        await client.setQuota(METERED_NAME, { allowances: ['100000/month'], perKey: true })
+        this.#created = true
+      })
     }
-    for (const plan of this.#plans) await set(plan, 0)
-    const spec = { ...QUOTA_DEFAULTS, bandwidths: [KEYED], perKey: true }
-    await client.call(() => ({ op: OP.quotaSet, principal: client.name, name: KEYED_NAME, spec, request: null }))
-    while (!this.#sim.finishing) {
-      await scheduler.sleep(this.#rng.between(500, 12_000))
-      // The final comparison may have started during the sleep.
-      if (this.#sim.finishing) return
-      await set(this.#rng.pick(this.#plans), this.#rng.chance(0.5) ? 0 : 1)
-    }
+    await this.#repeat(12_000, async () => {
+      await process.call('setQuota', () => set(rng.pick(this.#plans), rng.chance(0.5) ? 0 : 1))
+    })(process)
   }
 
   /** Pauses a quota or blocks the heavy key. Sometimes follows up with a shorter one, or ends it early. */
-  async #suspendLoop(client: Client, rng: Prng): Promise<void> {
-    const { scheduler } = this.#sim
-    const suspend = async (name: string, key: string, durationMs: number) => {
-      if (this.#sim.finishing) return
-      const acknowledged = this.#suspensions.begin(name, key, durationMs)
-      const common = { principal: client.name, name, durationMs, request: null }
-      const reply = await client.call(() =>
-        key === '' ? { op: OP.quotaPause, ...common } : { op: OP.keyBlock, ...common, key },
-      )
-      if (reply?.code === OK) acknowledged()
-    }
-    while (!this.#sim.finishing) {
-      await scheduler.sleep(rng.between(2_000, 10_000))
-      const name = rng.chance(0.3) ? KEYED_NAME : rng.pick(this.#plans).name
-      const key = name === KEYED_NAME && rng.chance(0.7) ? 'heavy' : ''
-      if (name === KEYED_NAME && key === '') this.#keyedWasPaused = true
-      await suspend(name, key, 1_500 + rng.int(SUSPEND_MS_MAX - 1_500))
-      await scheduler.sleep(rng.between(0, 2_000))
-      if (rng.chance(0.5)) await suspend(name, key, rng.pick([0, 1, 300, 2_000]))
-    }
+  async #suspend(process: ApplicationProcess): Promise<void> {
+    const { client, rng } = process
+    const name = rng.chance(0.3) ? KEYED_NAME : rng.pick(this.#plans).name
+    const key = name === KEYED_NAME && rng.chance(0.7) ? 'heavy' : ''
+    if (name === KEYED_NAME && key === '') this.#keyedWasPaused = true
+    const suspend = (durationMs: number) =>
+      process.call('pause', async () => {
+        const acknowledged = this.#suspensions.begin(name, key, durationMs)
+        const quota = client.quota(name)
+        if (key === '') await (durationMs === 0 ? quota.resume() : quota.pause(durationMs))
+        else await (durationMs === 0 ? quota.unblock(key) : quota.block(key, durationMs))
+        acknowledged()
+      })
+    await suspend(1_500 + rng.int(SUSPEND_MS_MAX - 1_500))
+    await process.sleep(rng.between(0, 2_000))
+    if (rng.chance(0.5) && process.isRunning) await suspend(rng.pick([0, 1, 300, 2_000]))
   }
 
-  #admit(quota: string, tokens: number, connection: Connection, byClient: boolean): void {
+  #admit(quota: string, tokens: number, by: Host | Route): void {
     const { scheduler, invariants } = this.#sim
     this.admitted += tokens
     for (let name: string | null = quota; name !== null; name = this.#parentOf(name)) {
-      this.#suspensions.check(name, null, connection, byClient)
+      this.#suspensions.check(name, null, by)
       const over = this.#admissions.get(name)!.admit(tokens, scheduler.nowMs)
       invariants.check(
         over === null,
@@ -144,72 +177,77 @@ export class QuotaWorkload {
     return this.#plans.find(({ name }) => name === quota)!.parent
   }
 
-  /** Sends takes to a random member at random intervals. */
-  async #takeLoop(number: number, rng: Prng): Promise<void> {
-    const { scheduler } = this.#sim
-    let connection: Connection | null = null
-    while (!this.#sim.finishing) {
-      await scheduler.sleep(rng.between(2, 300))
-      if (connection === null || !connection.open || rng.chance(0.02)) {
-        connection?.close()
-        connection = this.#sim.openConnection(number)
-      }
-      if (!this.#hoarding) this.#take(connection, rng.pick(this.#plans).name, 1 + rng.int(3), TAKE.all)
+  /** Takes from tokens that the client has prefetched. */
+  async #takeLocally(process: ApplicationProcess): Promise<void> {
+    const { client, rng, machine } = process
+    const { scheduler, progress } = this.#sim
+    if (this.#hoarding) return
+    const [{ name }, cost] = [rng.pick(this.#plans), 1 + rng.int(COST_MAX)]
+    const admit = (tokens: number): void => {
+      const { host, open } = machine.peer!
+      const impairedUntilMs = Math.max(machine.delayedUntilMs, process.stalledUntilMs)
+      this.#admit(name, tokens, { host, intact: open && impairedUntilMs < scheduler.nowMs - LIMITS.quotaGrantMs })
     }
+    if (rng.chance(0.8)) {
+      const result = client.quota(name).tryTake(cost)
+      if (result.ok) admit(cost)
+      const failed = !result.ok && (result.reason === 'unavailable' || result.reason === 'notFound')
+      progress.checkCall(process, 'tryTake', scheduler.nowMs, failed ? result.reason : null)
+    } else {
+      const signal = process.abortAfter(rng.int(WAIT_MS / 2))
+      const options = { upTo: rng.chance(0.3), timeout: rng.pick([WAIT_MS, Number.POSITIVE_INFINITY]), signal }
+      await process.call('take', async () => admit((await client.quota(name).take(cost, options)).taken), signal)
+    }
+    // Only a push can stop a client that is silent while it holds tokens.
+    if (rng.chance(0.02)) await process.sleep(rng.between(1_000, 5_000))
   }
 
-  #take(connection: Connection | null, quota: string, cost: number, mode: TakeMode): void {
-    const request = { mode, items: [{ quota, cost, key: null }] }
-    const id = ++this.#ids
-    connection?.sendQuotaRequest(
-      id,
-      (quotaService, to, nowMs) => quotaService.take(request, to, id, 1, nowMs + 1_000),
-      // The tokens count as admitted even if the reply is lost.
-      (code, fields) => {
-        if (code === OK) this.#admit(quota, TAKEN.decode(fields).taken, connection, false)
-      },
-    )
+  async #takeAtMember(process: ApplicationProcess): Promise<void> {
+    const { client, rng } = process
+    if (this.#hoarding) return
+    if (rng.chance(0.1))
+      await process.call('takeAll', () => client.takeAll([{ quota: 'quota/a' }, { quota: 'quota/b' }]))
+    else await process.call('admit', () => client.admit(rng.pick(this.#plans).name, null, 1 + rng.int(COST_MAX)))
+  }
+
+  /** Takes constantly for one key, and so rarely for other keys that those must never be denied. */
+  async #takeByKey(process: ApplicationProcess): Promise<void> {
+    const { client, rng } = process
+    // Each light key takes at most half a burst in the whole run.
+    const light = `light-${Math.floor(this.#keyedTurns++ / (KEYED.burst / 2))}`
+    const reserve = async (name: string, key: string) =>
+      (await client.quota(name).reserve(2, { key })).settle(rng.int(4))
+    const [method, take] = rng.pick<[string, () => Promise<unknown>]>([
+      ['admit', () => client.admit(KEYED_NAME, light)],
+      ['admit', () => client.admit(KEYED_NAME, light)],
+      ['admit', () => client.admit(KEYED_NAME, 'heavy', 5)],
+      ['admit', () => client.admit(KEYED_NAME, 'heavy', 5, { wait: WAIT_MS })],
+      ['take', () => client.quota(KEYED_NAME).take(5, { key: 'heavy', upTo: true, timeout: WAIT_MS })],
+      ['reserve', () => (rng.chance(0.5) ? reserve(KEYED_NAME, 'heavy') : reserve(METERED_NAME, light))],
+    ])
+    await process.call(method, take)
   }
 
   /**
-   * Provokes the largest possible burst. One client draws all it can and holds it to the last moment, while the others
+   * Provokes the largest possible burst. A stand-in draws all it can and holds it to the last moment, while the others
    * pause and the bucket refills. Then the drawn tokens and the bucket are spent at once.
    */
-  async #hoard(number: number, rng: Prng): Promise<void> {
+  async #hoard(rng: Prng): Promise<void> {
     const { scheduler } = this.#sim
     while (!this.#sim.finishing) {
       await scheduler.sleep(rng.between(2_000, 10_000))
       if (this.#sim.finishing) return
       const { name: quota, variants } = rng.pick(this.#plans)
-      const rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
       this.#hoarding = true
       await scheduler.sleep(rng.between(100, 1_500))
-      const hoarded = new Allotment(0)
-      const [connection, sentMs, requestId] = [this.#sim.openConnection(number), scheduler.nowMs, ++this.#ids]
-      const request = { quota, wanted: variants[0].burst, least: 1, allotmentId: 0, spent: 0, returned: 0 }
-      if (connection !== null) connection.onPaused = () => hoarded.returnAll()
-      connection?.sendQuotaRequest(
-        requestId,
-        (quotaService, to, nowMs) => quotaService.draw(request, to, to, requestId, 1, nowMs + 1_000),
-        () => {},
-        (code, fields) => {
-          const { granted, validMs } = DRAWN.decode(fields)
-          if (code === OK) hoarded.extend(granted, sentMs + validityMs(validMs, LIMITS.driftMin) / rate)
-        },
-      )
-      const endMs = scheduler.nowMs + rng.between(HOARD_MS_MAX / 4, HOARD_MS_MAX)
-      while (scheduler.nowMs < endMs && !this.#sim.finishing) {
-        await scheduler.sleep(20)
-        // Spend as late as possible, but before closing the connection drops the allotment.
-        if (hoarded.granted > 0 && hoarded.endMs - scheduler.nowMs < 21) break
-      }
-      if (hoarded.granted > 0) await scheduler.sleep(Math.max(0, Math.min(20, hoarded.endMs - scheduler.nowMs - 0.01)))
-      const tokens = hoarded.take(Number.POSITIVE_INFINITY, scheduler.nowMs)
-      if (tokens > 0) this.#admit(quota, tokens, connection!, true)
+      const connection = this.#sim.openConnection()
+      const tokens = connection === null ? 0 : await this.#drawAndHold(connection, quota, variants[0].burst, rng)
+      if (tokens > 0) this.#admit(quota, tokens, connection!)
       this.#hoarding = false
+      const request = { mode: TAKE.upTo, items: [{ quota, cost: variants[0].burst, key: null }] }
       for (let i = 0; i < TAKES_AFTER_HOARD; i++) {
-        const other = this.#sim.openConnection(number)
-        this.#take(other, quota, variants[0].burst, TAKE.upTo)
+        const [other, id] = [this.#sim.openConnection(), ++this.#ids]
+        other?.sendQuotaRequest(id, (quotas, to, nowMs) => quotas.take(request, to, id, 1, nowMs + 1_000))
         await scheduler.sleep(rng.between(1, 40))
         other?.close()
       }
@@ -217,126 +255,29 @@ export class QuotaWorkload {
     }
   }
 
-  /** Takes constantly for one key, and so rarely for other keys that those must never be denied. */
-  async #takeByKeyLoop(number: number, rng: Prng): Promise<void> {
-    const { scheduler, invariants } = this.#sim
-    let connection: Connection | null = null
-    for (let turn = 0; !this.#sim.finishing; turn++) {
-      await scheduler.sleep(rng.between(5, 200))
-      if (connection === null || !connection.open || rng.chance(0.05)) {
-        connection?.close()
-        connection = this.#sim.openConnection(number)
-      }
-      // Each light key takes at most half a burst in the whole run.
-      const light = rng.chance(0.3)
-      const key = light ? `light-${Math.floor(turn / (KEYED.burst / 2))}` : 'heavy'
-      const request = { mode: TAKE.all, items: [{ quota: KEYED_NAME, cost: 1, key }] }
-      const [id, via] = [++this.#ids, connection]
-      connection?.sendQuotaRequest(
-        id,
-        (quotaService, to, nowMs) => quotaService.take(request, to, id, 1, nowMs + 1_000),
-        (code) => {
-          if (code === OK) this.admittedByKey++
-          if (code === OK) this.#suspensions.check(KEYED_NAME, key, via!, false)
-          const denied = code === ERRORS.QUOTA_EXCEEDED.wire && !this.#keyedWasPaused
-          invariants.check(!light || !denied, () => `${key} was denied although it requested at most half a burst`)
-        },
-      )
-    }
-  }
-
-  /** Draws tokens from one quota and spends them locally. */
-  async #drawLoop(number: number, rng: Prng): Promise<void> {
+  /** Resolves with the tokens that may be spent now, as late as the stand-in's own clock allows. */
+  async #drawAndHold(connection: Connection, quota: string, wanted: number, rng: Prng): Promise<number> {
     const { scheduler } = this.#sim
-    const rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
-    const { name: quota } = rng.pick(this.#plans)
-    let connection: Connection | null = null
-    let allotment = new Allotment(0)
-    const held = new Set<Allotment>()
-    const returnAll = () => {
-      for (const one of held) one.returnAll()
-      held.clear()
+    const [rate, sentMs, id] = [rng.between(1 - RATE_ERROR, 1 + RATE_ERROR), scheduler.nowMs, ++this.#ids]
+    const hoard = { tokens: 0, endMs: 0 }
+    connection.onPaused = () => {
+      hoard.tokens = 0
     }
-    while (!this.#sim.finishing) {
-      // Only a push can stop a client that is silent while it holds tokens.
-      await scheduler.sleep(rng.chance(0.02) ? rng.between(1_000, 5_000) : rng.between(5, 250))
-      if (connection === null || !connection.open || rng.chance(0.01)) {
-        connection?.close()
-        connection = this.#sim.openConnection(number)
-        allotment = new Allotment(0)
-      }
-      if (connection === null) continue
-      const via = connection
-      via.onPaused = returnAll
-      const { number: id, spent, returned } = allotment.maybeReturn(rng)
-      const wanted = this.#hoarding ? 0 : rng.int(12)
-      const kind = rng.pick([{}, {}, { waitMs: 2_000 }, { waitMs: 0 }, { waitMs: DRAW_STOCK }])
-      const request = { quota, wanted, least: rng.chance(0.3) ? wanted : 0, allotmentId: id, spent, returned, ...kind }
-      const sentMs = scheduler.nowMs
-      const requestId = ++this.#ids
-      connection.sendQuotaRequest(
-        requestId,
-        (quotaService, to, nowMs) => quotaService.draw(request, to, to, requestId, 1, nowMs + 1_000),
-        () => {},
-        (code, fields) => {
-          if (code !== OK) return
-          const { allotmentId, granted, validMs, pausedMs } = DRAWN.decode(fields)
-          if (allotmentId !== allotment.number) allotment = new Allotment(allotmentId)
-          allotment.extend(granted, sentMs + validityMs(validMs, LIMITS.driftMin) / rate)
-          held.add(allotment)
-          if (pausedMs === undefined) this.#spend(quota, allotment, via, rng)
-          else returnAll()
-        },
-      )
-    }
-  }
-
-  /** Spends some tokens now, some later, and the rest just before they expire. */
-  #spend(quota: string, allotment: Allotment, connection: Connection, rng: Prng): void {
-    const { scheduler } = this.#sim
-    const spend = (most: number): void => {
-      const tokens = allotment.take(most, scheduler.nowMs)
-      if (tokens > 0) this.#admit(quota, tokens, connection, true)
-    }
-    if (rng.chance(0.5)) spend(rng.int(SPENT_AT_ONCE_MAX))
-    scheduler.after(rng.between(0, 1_000), () => spend(rng.int(SPENT_AT_ONCE_MAX)))
-    if (rng.chance(0.4)) scheduler.at(allotment.endMs - 0.01, () => spend(Number.POSITIVE_INFINITY))
-  }
-}
-
-/** A client's record of the tokens it drew. Each token is spent or returned at most once. */
-class Allotment {
-  readonly number: number
-  granted = 0
-  spent = 0
-  returned = 0
-  /** The true time at which the allotment expires on the client's clock. */
-  endMs = 0
-
-  constructor(number: number) {
-    this.number = number
-  }
-
-  extend(granted: number, endMs: number): void {
-    this.granted = Math.max(this.granted, granted)
-    this.endMs = Math.max(this.endMs, endMs)
-  }
-
-  take(most: number, nowMs: number): number {
-    if (nowMs >= this.endMs) return 0
-    const tokens = Math.min(most, this.granted - this.spent - this.returned)
-    this.spent += tokens
-    return tokens
-  }
-
-  returnAll(): void {
-    this.returned = this.granted - this.spent
-  }
-
-  /** Sometimes marks unused tokens as returned, ahead of the next usage report. */
-  maybeReturn(rng: Prng): Allotment {
-    const left = this.granted - this.spent - this.returned
-    if (left > 0 && rng.chance(0.2)) this.returned += 1 + rng.int(left)
-    return this
+    const request = { quota, wanted, least: 1, allotmentId: 0, spent: 0, returned: 0 }
+    connection.sendQuotaRequest(
+      id,
+      (quotas, to, nowMs) => quotas.draw(request, to, to, id, 1, nowMs + 1_000),
+      (code, fields) => {
+        if (code !== OK) return
+        const { granted, validMs } = DRAWN.decode(fields)
+        hoard.tokens = granted
+        hoard.endMs = sentMs + validityMs(validMs, LIMITS.driftMin) / rate
+      },
+    )
+    const untilMs = scheduler.nowMs + rng.between(HOARD_MS_MAX / 4, HOARD_MS_MAX)
+    const isAboutToExpire = () => hoard.tokens > 0 && hoard.endMs - scheduler.nowMs < 21
+    while (scheduler.nowMs < untilMs && !this.#sim.finishing && !isAboutToExpire()) await scheduler.sleep(20)
+    if (hoard.tokens > 0) await scheduler.sleep(Math.max(0, Math.min(20, hoard.endMs - scheduler.nowMs - 0.01)))
+    return scheduler.nowMs < hoard.endMs ? hoard.tokens : 0
   }
 }

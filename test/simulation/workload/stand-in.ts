@@ -1,12 +1,11 @@
 /**
- * A simulated client that follows the library's protocol: request tokens, retries, failover, and the lowest unanswered
- * sequence number. It reports each grant to the mutual exclusion checker, with the validity that its own clock implies.
+ * A stand-in for a client, which sends raw commands so that it can do what the shipped client never would. It reports
+ * each grant to the mutual exclusion checker, with the validity that its own clock implies.
  */
 import { validityMs } from '@leasehold/client/internals'
-import type { ClientCommand, Granted, LeaseView, RequestToken } from '@leasehold/protocol'
-import { clusterMs, ERRORS, GRANTED, LIMITS, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
-import { grantOf } from '../../support/replies.js'
-import type { ClientHistory } from '../checkers/history.js'
+import type { ClientCommand, Granted, RequestToken } from '@leasehold/protocol'
+import { clusterMs, GRANTED, LIMITS, OK, QUEUED } from '@leasehold/protocol'
+import { type Call, type ClientHistory, RETRYABLE } from '../checkers/history.js'
 import type { MutualExclusionChecker } from '../checkers/mutual-exclusion.js'
 import { RATE_ERROR } from '../env/clocks.js'
 import type { Connection, ConnectionListener, SentAttempt } from '../env/connection.js'
@@ -15,7 +14,7 @@ import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 
 /** What a client needs from the simulation. */
-export interface ClientEnvironment {
+export interface StandInDeps {
   readonly scheduler: Scheduler
   readonly mutualExclusion: MutualExclusionChecker
   readonly history: ClientHistory
@@ -23,9 +22,7 @@ export interface ClientEnvironment {
   /** When true, clients start no new work but finish what is in progress. */
   readonly finishing: boolean
   /** Connects to a serving member, avoiding `except` if possible. Returns null if no member is serving. */
-  connect(client: Client, except: string | null): Connection | null
-  /** Counts the start or end of an operation. */
-  countOperation(what: 'started' | 'completed' | 'abandoned'): void
+  connect(client: StandIn, except: string | null): Connection | null
 }
 
 export interface FinalReply {
@@ -34,30 +31,25 @@ export interface FinalReply {
 }
 
 interface Pending {
-  readonly call: ReturnType<ClientHistory['recordCall']>
+  readonly call: Call
   readonly sent: SentAttempt[]
-  /** Called for each grant, even one that arrives after its attempt timed out. Returns false once cancelled. */
+  /** Called for each grant, even one that arrives after its attempt timed out. Returns whether to rely on it. */
   readonly onGrant: (token: number) => boolean
   wake: ((what: FinalReply | 'retry' | 'timeout' | 'disconnected' | 'queued') => void) | null
 }
 
-const RETRYABLE = new Set<number>([
-  ERRORS.OVERLOADED.wire,
-  ERRORS.SHUTTING_DOWN.wire,
-  ERRORS.NO_QUORUM.wire,
-  ERRORS.UPGRADE_PENDING.wire,
-  ERRORS.OUTCOME_UNKNOWN.wire,
-])
+/** The share of final replies that it ignores, and so repeats a request that was executed. */
+const REPEAT_SHARE = 0.05
 const ATTEMPT_MS = 1_200
 const ATTEMPT_MS_MAX = 4_000
 const QUEUED_MS_MAX = 12_000
 const TIMEOUT_MS_MAX = 15_000
 
-export class Client implements ConnectionListener {
+export class StandIn implements ConnectionListener {
   readonly name: string
   readonly number: number
   readonly rng: Prng
-  readonly sim: ClientEnvironment
+  readonly sim: StandInDeps
   readonly #rate: number
   #scope: string
   #seq = 0
@@ -66,13 +58,12 @@ export class Client implements ConnectionListener {
   #knownMs = 0
   #ids = 0
   readonly #pending = new Map<number, Pending>()
-  readonly #reads = new Map<number, (view: LeaseView | null | undefined) => void>()
   #connection: Connection | null = null
   #lastMember: string | null = null
 
-  constructor(number: number, sim: ClientEnvironment, rng: Prng) {
+  constructor(number: number, sim: StandInDeps, rng: Prng) {
     this.number = number
-    this.name = `c${number}`
+    this.name = `stand-in${number}`
     this.rng = rng
     this.sim = sim
     this.#rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
@@ -80,14 +71,14 @@ export class Client implements ConnectionListener {
   }
 
   /** Allocates a request token, shared by all attempts. Call `done` once the final outcome is known. */
-  request(): { token: () => RequestToken; key: number; scope: string; done: () => void } {
+  request(): { token: () => RequestToken; done: () => void } {
     const key = ++this.#seq
     const scope = this.#scope
     const unanswered = this.#unanswered
     unanswered.add(key)
     const known = clusterMs(this.#knownMs)
     const token = (): RequestToken => ({ scope, key, lowest: Math.min(this.#seq + 1, ...unanswered), knownMs: known })
-    return { token, key, scope, done: () => void unanswered.delete(key) }
+    return { token, done: () => void unanswered.delete(key) }
   }
 
   /** Retries until a final reply arrives. Returns null if the client times out, with the outcome unknown. */
@@ -102,19 +93,16 @@ export class Client implements ConnectionListener {
     const call = history.recordCall(command)
     const pending: Pending = { call, sent: [], onGrant, wake: null }
     this.#pending.set(id, pending)
-    this.sim.countOperation('started')
     const untilMs = scheduler.nowMs + waitMs + this.rng.between(TIMEOUT_MS_MAX / 4, TIMEOUT_MS_MAX)
     for (let attempt = 1; ; attempt++) {
       const what = await this.#attempt(id, pending, command, attempt)
-      if (typeof what === 'object') {
+      if (typeof what === 'object' && !this.rng.chance(REPEAT_SHARE)) {
         history.recordReply(call, what.code, what.fields)
         this.#pending.delete(id)
-        this.sim.countOperation('completed')
         return what
       }
       if (!this.sim.finishing && scheduler.nowMs > untilMs) {
         this.#pending.delete(id)
-        this.sim.countOperation('abandoned')
         return null
       }
       if (what !== 'disconnected') await scheduler.sleep(this.rng.between(5, 80) * Math.min(attempt, 10))
@@ -141,22 +129,6 @@ export class Client implements ConnectionListener {
     } while (what === 'queued')
     queueTimer.task = null
     return what
-  }
-
-  /** Reads a lease, without retries. Returns undefined if the read fails. */
-  async get(name: string): Promise<LeaseView | null | undefined> {
-    const connection = await this.#ensureConnected()
-    const id = ++this.#ids
-    const sentMs = this.sim.scheduler.nowMs
-    this.sim.countOperation('started')
-    const seen = new Promise<LeaseView | null | undefined>((resolve) => this.#reads.set(id, resolve))
-    connection.get(id, name)
-    const timer = this.sim.scheduler.after(ATTEMPT_MS, () => this.onView(id, undefined))
-    const view = await seen
-    timer.task = null
-    if (view !== undefined) this.sim.history.recordRead(name, sentMs, view)
-    this.sim.countOperation(view === undefined ? 'abandoned' : 'completed')
-    return view
   }
 
   /** Simulates a restart under the same name, with a new session. */
@@ -197,29 +169,15 @@ export class Client implements ConnectionListener {
     } else if (RETRYABLE.has(code)) pending.wake?.('retry')
     else {
       const sent = pending.sent[attempt]!
-      this.#recordTerms(sent.command, code, fields)
+      this.sim.mutualExclusion.recordReplyTerms(sent.command, code, fields)
       const granted = code === OK && isGrant(fields) ? GRANTED.decode(fields) : null
       if (granted !== null && pending.onGrant(granted.token)) this.#recordGrant(sent, granted)
       pending.wake?.({ code, fields })
     }
   }
 
-  onView(id: number, view: LeaseView | null | undefined): void {
-    this.#reads.get(id)?.(view)
-    this.#reads.delete(id)
-  }
-
   onDisconnect(): void {
     for (const pending of this.#pending.values()) pending.wake?.('disconnected')
-    for (const id of [...this.#reads.keys()]) this.onView(id, undefined)
-  }
-
-  /** Reports a lease's slot and `slots`: as the reply states them, and as the acquire asked for them. */
-  #recordTerms(command: ClientCommand, code: number, fields: readonly unknown[]): void {
-    if ((command.op !== OP.acquire && command.op !== OP.renew) || (code !== OK && code !== OFFERED)) return
-    const { token, slot, slots } = grantOf({ code, fields })
-    this.sim.mutualExclusion.recordTerms(token, { slot, slots })
-    if (command.op === OP.acquire) this.sim.mutualExclusion.recordTerms(token, { slot, slots: command.slots ?? 1 })
   }
 
   #recordGrant({ command, sentMs }: SentAttempt, { token, remainingMs }: Granted): void {
