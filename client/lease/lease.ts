@@ -179,8 +179,8 @@ export class Lease implements AsyncDisposable {
    * Resolves once the lease has at least `min` left. Call it before each unit of work.
    *
    * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left, or
-   * earlier if the event loop is often blocked. Otherwise it waits for a renewal. After synchronous steps it first lets the event loop run, and gives renewals in flight up
-   * to 250 ms to complete.
+   * earlier if the event loop is often blocked. Otherwise it waits for a renewal. After synchronous steps it first lets
+   * the event loop run, and gives renewals in flight up to 250 ms to complete.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost, or a handover has aborted its work's signal.
