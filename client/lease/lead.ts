@@ -33,7 +33,7 @@ export interface LeadOptions extends AcquireOptions {
   readonly min?: Duration | undefined
   /**
    * The longest that each call of the work may take: 1 ms to 365 days. Until it ends or this time has passed, the client
-   * renews the lease on a timer. Then it aborts that call's signal.
+   * renews the lease on a timer. Then it aborts that call's signal, and steps down once the call has ended.
    * @defaultValue no renewal during a call, except by `ensure()` and `renew()`
    */
   readonly renewFor?: Duration | undefined
@@ -144,7 +144,7 @@ export class LeaderLoop {
       let decision: unknown
       try {
         const options = { signal: this.#signal, renewForMs: this.#renewForMs, main: this.#work }
-        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#work(lease, signal))
+        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#runRound(lease, signal))
       } catch (error) {
         return this.#workFailed(lease, error)
       }
@@ -154,6 +154,15 @@ export class LeaderLoop {
       if (decision === 'again') await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve))
       else await this.#invalidDecision(decision, lease)
     }
+  }
+
+  /** Throws if the round outlasted `renewFor`. A leader whose rounds all give up on their signal would keep the lease. */
+  async #runRound(lease: Lease, signal: AbortSignal): Promise<unknown> {
+    const decision = await this.#work(lease, signal)
+    const { reason } = signal
+    const overran = reason instanceof LeaseLostError && reason.token === lease.token && reason.reason === 'expired'
+    if (overran && decision !== 'stop') throw reason
+    return decision
   }
 
   /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */

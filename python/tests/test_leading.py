@@ -96,6 +96,17 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
 
         await self.assert_campaigns_again(work, renew_for=0.01)
 
+    async def test_a_round_that_outlasts_renew_for_and_returns_normally(self):
+        async def work(lease):
+            self.tokens.append(lease.token)
+            self.advance(2)
+            return "stop" if len(self.tokens) == 3 else "again"
+
+        with self.assertLogs("leasehold", "WARNING") as logs:
+            await self.client.lead(self.name, work, ttl=1000, renew_for=1)
+        self.assertEqual(len(set(self.tokens)), 3)
+        self.assertEqual(sum("longer than renew_for (1 s)" in line for line in logs.output), 2)
+
     async def test_a_callback_that_cancels_a_task_of_the_round_which_is_assigned_later(self):
         async def work(lease):
             task = None

@@ -388,6 +388,10 @@ async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for:
                     decision = await work()
                 finally:
                     grant.watch.end_work(this_round)
+                # A leader whose rounds all give up on the loss signal would otherwise keep the lease.
+                if decision == "again" and grant.transport.clock.now() >= this_round.renew_until:
+                    log.warning("leading %s: a round took longer than renew_for (%g s)", grant.name, renew_for)
+                    return False
         except LeaseholdError as error:
             lost = isinstance(error, LeaseLostError) and error.token == grant.token and error.reason != "forked"
             if not lost and not (error in grant.failed_renewals and error.retryable):

@@ -136,6 +136,20 @@ t.test('each round of lead() has its own renewFor, and one that overruns it ends
   t.match(errors, [{ code: 'LEASE_LOST', message: OVERRAN }])
 })
 
+t.test('a round that overruns renewFor ends the leadership even if it returns normally', async (t) => {
+  const { time, client } = scripted()
+  const errors: unknown[] = []
+  const tokens: number[] = []
+  const options = { ttl: 10_000, renewFor: 60, onError: (one: unknown) => errors.push(one) }
+  const leading = client.lead('n', options, async (lease) => {
+    await sleep(time, 200)
+    return tokens.push(lease.token) === 3 ? 'stop' : 'again'
+  })
+  await time.until(leading)
+  t.same(tokens, [1, 2, 3])
+  t.match(errors, Array(2).fill({ code: 'LEASE_LOST', message: OVERRAN }))
+})
+
 t.test('no renewal is retried after renewFor', async (t) => {
   const { world, time, client, renewalTimes } = scripted()
   const answers = { [OP.renew]: error('OUTCOME_UNKNOWN'), [OP.release]: error('LEASE_LOST', 1, 'expired') }
