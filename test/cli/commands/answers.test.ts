@@ -176,7 +176,7 @@ t.test('flags are sent as the request body and headers', async (t) => {
   })
   const options = [
     '--ttl',
-    '5000',
+    '5000ms',
     '--wait',
     '1m',
     '--holder',
