@@ -196,7 +196,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   lose(reason: LossReason): void {
     if (this.#ended !== null) return
     this.#ended = reason
-    if (reason === 'expired' || reason === 'unreachable') this.stallHint = this.#explainStalls()
+    if (reason === 'expired' || reason === 'unreachable') this.stallHint = this.#explainStalls(reason)
     this.#deps.wheel.clear(this)
     this.#deps.expiryPoller.delete(this)
     this.#deps.onGrantEnded(this)
@@ -246,11 +246,14 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.due()
   }
 
-  #explainStalls(): string | null {
+  #explainStalls(reason: LossReason): string | null {
     const { totalMs, longestMs } = this.#deps.wheel.stalls.since(this.#mark)
     if (totalMs === 0 || totalMs < this.info.ttlMs * STALLED_SHARE) return null
     const stalls = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
     const advice = `keep synchronous steps under a tenth of ttl (${this.info.ttlMs} ms) and await ensure() between them, or use a worker thread`
+    // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
+    if (this.renewer !== null && this.renewer.leftMs() <= 0)
+      return `${this.renewer.explain(reason)}. ${stalls}: ${advice}`
     const failure = this.renewalError === null ? '' : `. The last renewal failed: ${this.renewalError.message}`
     return `${stalls}: ${advice}${failure}`
   }

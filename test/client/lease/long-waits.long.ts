@@ -35,7 +35,7 @@ t.test('renewFor holds for days at the largest TTL, and counts the time that the
   await runUntil(3.4)
   t.match(signal.reason, { message: /longer than renewFor/ })
   await runUntil(5.1)
-  t.match(await time.until(lost), { reason: 'expired', message: /longer than renewFor/ })
+  t.match(await time.until(lost), { reason: 'expired', message: /longer than renewFor.+event loop was blocked/ })
   const days = world.got(OP.renew).map(({ atMs }) => atMs / DAY_MS)
   t.ok(days.length >= 6 && days.length <= 9 && days.every((day) => day < 3), days.join())
 })
