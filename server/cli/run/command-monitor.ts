@@ -74,6 +74,7 @@ export class CommandMonitor {
   /** Resolves once the whole process tree has exited. Returns false if it was terminated because the lease was lost. */
   async waitForExit(ended: Promise<unknown>): Promise<boolean> {
     await ended
+    this.#supervisor.onExit()
     if (!this.#relinquished) await this.#reapLeftovers()
     return this.#relinquished || this.#supervisor.stage === 'held'
   }

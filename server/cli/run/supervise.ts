@@ -85,6 +85,11 @@ export class Supervisor {
     this.#tick()
   }
 
+  /** Call when the command has exited. The watchdog may have killed it while this process was stopped. */
+  onExit(): void {
+    if (nextAction(this.stage, this.#grant.remainingMs(), this.#ttlMs) === 'kill') this.#tick()
+  }
+
   /** Stops renewing and signaling. Safe to call twice. */
   stop(): void {
     this.#grant.lostSignal().removeEventListener('abort', this.#check)

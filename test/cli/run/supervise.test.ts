@@ -93,6 +93,17 @@ t.test('a lease that is revoked ends the command at once, however long its ttl',
   supervisor.stop()
 })
 
+t.test('an exit that the watchdog may have caused counts as a loss, even before the next check', async (t) => {
+  const { grant, sent, supervisor } = setup(86_400_000)
+  supervisor.start()
+  grant.left = 8_640_001
+  supervisor.onExit()
+  t.same([supervisor.stage, sent, grant.asked], ['held', [], 0])
+  grant.left = 8_640_000
+  supervisor.onExit()
+  t.same([supervisor.stage, sent], ['killed', ['SIGKILL', 'killed']])
+})
+
 t.test('after being stopped, the supervisor immediately confirms the lease', async (t) => {
   const { grant, reported, supervisor } = setup(3_600_000)
   supervisor.start()
