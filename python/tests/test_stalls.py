@@ -126,6 +126,22 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(turns[step:], [step])
                 self.advance(100)
 
+    async def test_ensure_lets_other_tasks_run_even_if_its_renewal_never_waits(self):
+        turns = []
+        async with self.connect_async(self.member.url).lease(self.name, ttl=1000) as lease:
+            renew = lease._grant.renew
+
+            async def renew_without_suspending(*_, **__):
+                _runtime.run(renew(background=True))
+
+            lease._grant.renew = renew_without_suspending
+            for needed in (0, 900):
+                self.advance(600)
+                asyncio.get_running_loop().call_soon(turns.append, needed)
+                await lease.ensure(needed)
+                self.assertEqual(turns[-1:], [needed])
+                self.assertGreater(lease.remaining, 700)
+
     async def test_the_error_names_a_blocked_loop(self):
         client = self.connect_async(self.member.url)
         with (

@@ -184,7 +184,8 @@ class Grant:
         """With `yields`, other tasks run even if no renewal is due. They may have leases of their own to renew."""
         longest = validity_ms(round(self.ttl * 1000), DRIFT_MIN) / 1000
         seconds = check_seconds(duration, "the argument of ensure()", 0, longest)
-        if yields and (left := self.check()) >= seconds and not self._early_renewal_is_due(left):
+        due = (left := self.check()) < seconds or self._early_renewal_is_due(left)
+        if yields and not due:
             await asyncio.sleep(0)
         with lock():
             left = self.check()
@@ -201,6 +202,10 @@ class Grant:
             finally:
                 pause = jitter.uniform(0, min(1.0, self.ttl / 10)) if self.renewal_error else 0
                 self._early_renewal_at = time.monotonic() + pause
+        if yields and due:
+            if self.check() < seconds:
+                await self.renew()
+            await asyncio.sleep(0)  # A renewal never suspends if its response is there at the first read.
         for _ in range(3):
             if self.check() >= seconds:
                 return
