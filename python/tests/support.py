@@ -240,6 +240,12 @@ class Case(unittest.TestCase):
         """For tests of a server that does not respond. In all others, a slow response causes no retry or error."""
         self._patience.stop()
 
+    def detect_no_stalls(self):
+        """For tests in which another thread advances `time.monotonic()`. Such a jump can look like a stall."""
+        patch = mock.patch("leasehold._stalls.STALL_MIN", float("inf"))
+        patch.start()
+        self.addCleanup(patch.stop)
+
     def connect(self, endpoints, **options):
         """A client that tries the endpoints in the given order."""
         client = Client(endpoints, **{"timeout": 30, **options})

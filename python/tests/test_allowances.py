@@ -388,6 +388,7 @@ class MiddlewareTest(AllowanceCase):
         self.assertEqual(get(app)[0], 503)
 
     def test_a_timeout_is_refunded_only_if_the_request_was_rejected(self):
+        self.detect_no_stalls()
         self.let_attempts_time_out()
         now = [time.monotonic()]
 
@@ -409,6 +410,7 @@ class MiddlewareTest(AllowanceCase):
             self.assertEqual(self.used(), used)
 
     def test_limit_reached_never_fails_open(self):
+        self.detect_no_stalls()
         self.let_attempts_time_out()
         now = [time.monotonic()]
         full = problem(503, "LIMIT_REACHED")

@@ -33,6 +33,7 @@ class LanesTest(Case):
             return self.connect(url, **options)
 
     def test_time_queued_counts_only_while_nothing_is_answered(self):
+        self.detect_no_stalls()
         now, turn = [0.0], threading.Semaphore(0)
         stub = Stub(self, lambda request: turn.acquire() and problem(404, "LEASE_NOT_FOUND"))
         client, monotonic = self.small_client(stub.url, timeout=1000), time.monotonic

@@ -125,6 +125,7 @@ class WaitingTakeTest(Case):
             self.assertEqual([body["cost"] for body in map(body_of, stub.requests) if "waitMs" in body], costs)
 
     def test_takes_carry_their_client_and_their_age(self):
+        self.detect_no_stalls()
         now = [time.monotonic()]
 
         def handle(request):
