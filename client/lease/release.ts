@@ -69,6 +69,11 @@ class ReleaseCall extends Call implements PendingRelease {
     else this.failed(grantError(this.#grant.info.name, code, fields))
   }
 
+  /** Ends the call without a request, because the cluster has already ended the grant. */
+  skip(): void {
+    this.#resolve(this.#grant.lossReason)
+  }
+
   /** Clears the grant's release, so that a later call starts a new one. */
   override failed(error: LeaseholdError): void {
     this.#grant.release = null
@@ -90,7 +95,7 @@ class ReleaseCall extends Call implements PendingRelease {
 
 /**
  * Starts a release, or joins the existing one. The grant must already have ended locally. The release follows any
- * transfer in flight, which it could otherwise overtake.
+ * transfer in flight, which it could otherwise overtake, and is not sent if that succeeds.
  */
 export function releaseGrant(
   deps: ReleaseDeps,
@@ -106,7 +111,7 @@ export function releaseGrant(
       deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))
     grant.ending.released = true
     if (grant.ending.transfer === null) submit()
-    else void grant.ending.transfer.then(submit)
+    else void grant.ending.transfer.then(() => (grant.endedOnCluster ? call.skip() : submit()))
   }
   return grant.release.wait(options)
 }

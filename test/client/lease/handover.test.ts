@@ -340,15 +340,21 @@ claim('a release during a failing transfer ends what is kept, whichever object s
   }
 })
 
-t.test('a release does not overtake a transfer that is being retried', async (t) => {
-  const world = new FakeWorld()
-  world.answer = (request) =>
-    request.op === OP.transfer && request.attempt === 1 ? error('NO_QUORUM') : world.obliging(request)
-  await world.time.until(world.client().withLease('n', {}, (lease) => void lease.handover({ to: 'green' })))
-  t.same(
-    world.received.slice(-3).map(({ op }) => op),
-    [OP.transfer, OP.transfer, OP.release],
-  )
+t.test('a release waits for a transfer that is being retried, and is sent only if that fails', async (t) => {
+  for (const fails of [false, true]) {
+    const world = new FakeWorld()
+    world.answer = (request) => {
+      if (request.op !== OP.transfer) return world.obliging(request)
+      if (request.attempt === 1) return error('NO_QUORUM')
+      return fails ? error('NO_SUCH_WAITER') : world.obliging(request)
+    }
+    const work = (lease: Lease): void => void lease.handover({ to: 'green' }).catch(() => {})
+    await world.time.until(world.client().withLease('n', {}, work))
+    t.strictSame(
+      world.received.map(({ op }) => op).filter((op) => op === OP.transfer || op === OP.release),
+      [OP.transfer, OP.transfer, ...(fails ? [OP.release] : [])],
+    )
+  }
 })
 
 claim('close({ release: true }) makes a serving worker leave at any moment, as keepPlace says', async (t, cluster) => {
