@@ -16,8 +16,11 @@ import type { Grant, PendingRenewal, Renewer } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
 const RENEW_FOR_MS_MAX = 365 * 86_400_000
-/** A renewal starts with this much of the validity left, which is the longest outage that the work survives. */
-const RENEW_AT = 2 / 3
+/**
+ * A renewal starts with this much of the validity left, which is the longest outage that the work survives. It also
+ * leaves seven steps of a tenth of the TTL, which a process needs if it becomes busy just as its member stops.
+ */
+const RENEW_AT = 3 / 4
 /** While a renewal is due, the grant is checked this often. */
 const POLL_MS = 250
 

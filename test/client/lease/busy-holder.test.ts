@@ -146,10 +146,10 @@ t.test('after a restart, a renewal is sent as soon as the hello is answered', as
 
 t.test('it survives a restart at any time after its steps begin', async (t) => {
   const lost: string[] = []
-  for (const idleMs of [0, 2_800, 3_200, 3_300]) {
+  // The worst case is a first step that begins just before a renewal is due.
+  for (const idleMs of [0, 2_000, 2_300, 2_400, 2_460, 2_500, 2_800, 3_200, 3_300]) {
     for (let atMs = 100; atMs < 6_000; atMs += 450) {
-      // A first step just before a renewal is due leaves no step for a DNS lookup.
-      const world = new World({ ttlMs: 10_000, dns: idleMs !== 3_200 })
+      const world = new World({ ttlMs: 10_000 })
       const error = await world.hold(async () => {
         await new Promise<void>((resolve) => world.process.after(idleMs, resolve))
         world.cluster.time.after(atMs, () => world.restart(world.used, 5_000))
@@ -179,11 +179,11 @@ t.test('extra renewals and connections last only while it is busy', async (t) =>
   }
   const idle = (ms: number) => new Promise<void>((resolve) => world.process.after(ms, resolve))
   const error = await world.hold(async () => {
-    t.same(await measure(idle(20_000)), { renewals: 6, open: 1 }, 'idle')
-    t.same(await measure(world.work(200, 100)), { renewals: 6, open: 1 }, 'short steps')
+    t.same(await measure(idle(20_000)), { renewals: 8, open: 1 }, 'idle')
+    t.same(await measure(world.work(200, 100)), { renewals: 8, open: 1 }, 'short steps')
     t.same(await measure(world.work(20, 1_000)), { renewals: 19, open: 4 }, 'long steps')
     await idle(16_000)
-    t.same(await measure(idle(19_800)), { renewals: 6, open: 1 }, 'idle again')
+    t.same(await measure(idle(19_800)), { renewals: 8, open: 1 }, 'idle again')
     await world.work(6, 1_000)
   })
   t.equal(error, null)

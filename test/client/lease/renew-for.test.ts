@@ -116,9 +116,9 @@ t.test('nested and concurrent runs share renewals, and each has its own limit', 
   })
   t.match(await time.until(short), { message: OVERRAN })
   t.equal(await time.until(outer), false)
-  t.equal(renewalTimes().length, 9, 'three per TTL')
+  t.equal(renewalTimes().length, 12, 'four per TTL')
   await time.advance(2_000)
-  t.same([renewalTimes().length, lease.lost, world.warnings], [9, 'expired', []], 'renewals end with the work')
+  t.same([renewalTimes().length, lease.lost, world.warnings], [12, 'expired', []], 'renewals end with the work')
 })
 
 t.test('each round of lead() has its own renewFor, and one that overruns it ends the leadership', async (t) => {
