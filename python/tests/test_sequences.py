@@ -23,7 +23,7 @@ def identities(stub, start=b"PUT"):
     for request in stub.requests:
         if re.match(start, request):
             sequence = re.search(rb"Leasehold-Sequence: ([\w-]{16,64}):(\d+):\2\r", request)
-            assert bool(sequence) != (b"Idempotency-Key" in request), request
+            assert bool(sequence) != bool(re.search(rb"Idempotency-Key: \w+\r", request)), request
             found.append((sequence[1], int(sequence[2])) if sequence else "key")
     return found
 
@@ -166,9 +166,9 @@ class SequenceTest(Case):
         self.assertEqual(tokens, sorted(set(tokens)))
         self.assertGreaterEqual(client._transport.sequences.idle[-1][1], 5)
 
-    def test_behind_a_proxy_that_removes_the_header_nothing_is_executed_without_an_identity(self):
+    def test_behind_a_proxy_that_removes_our_headers_nothing_is_executed_without_an_identity(self):
         def lose_each_first_grant(request):
-            reply = forward(self.member, re.sub(rb"Leasehold-Sequence: \S+\r\n", b"", request))
+            reply = forward(self.member, re.sub(rb"Leasehold-[\w-]+: \S+\r\n", b"", request))
             return None if b"Leasehold-Attempt: 1\r" in request and b'"ttlMs"' in reply else reply
 
         self.proxy.handle = lose_each_first_grant
@@ -181,7 +181,7 @@ class SequenceTest(Case):
     def test_a_refused_sequence_is_replaced_by_a_key(self):
         for refusal in (
             problem(409, "UPGRADE_PENDING", detail="Leasehold-Sequence: needs format 6"),
-            problem(400, "INVALID_ARGUMENT", detail="Leasehold-Poll-Ms: also send an Idempotency-Key"),
+            problem(400, "INVALID_ARGUMENT", detail="Idempotency-Key must be 1 to 255 bytes of visible ASCII"),
         ):
             stub = Stub(self, lambda one, no=refusal: no if b"-Sequence" in one else response(200, GRANT, FORMAT_6))
             client = self.connect(stub.url)

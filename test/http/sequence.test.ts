@@ -50,6 +50,8 @@ t.test('a retry is replayed until it is acknowledged, and then never executed', 
   const first = await acquire(`${A}:1:1`, 'x')
   t.match(first, { status: 200, format: String(FORMATS.max), replayed: false })
   t.match(await acquire(`${A}:1:1`, 'x', {}, {}, 1), { token: first.token, replayed: true })
+  const guard = { 'idempotency-key': `sequence ${A}:1:1` }
+  t.match(await acquire(`${A}:1:1`, 'x', {}, guard), { token: first.token, replayed: true }, 'beside its key')
   t.match(await acquire(`${A}:1:1`, 'y'), { code: 'IDEMPOTENCY_MISMATCH' })
   await release('x', first.token)
   const second = await acquire(`${A}:2:2`, 'x', { ttlMs: 3_600_000 })
@@ -117,6 +119,9 @@ t.test('invalid uses are rejected, and nothing is executed', async (t) => {
     t.match(await cancel(header, 'x'), INVALID)
   }
   t.match(await acquire(`${A}:1:1`, 'x', {}, { 'idempotency-key': 'k' }), { ...INVALID, detail: /not both/ })
+  const guard = { 'idempotency-key': `sequence ${A}:1:1` }
+  t.match(await acquire(`${A}:2:1`, 'x', {}, guard), { ...INVALID, detail: /not both/ })
+  t.match(await send(0, 'PUT', 'leases/x', guard, { holder: 'h' }), { ...INVALID, detail: /^Idempotency-Key/ })
   const headers = { 'leasehold-sequence': `${A}:1:1` }
   const misplaced = { ...INVALID, detail: /only an acquire and its cancel/ }
   t.match(await send(0, 'DELETE', 'leases/x', headers), misplaced)

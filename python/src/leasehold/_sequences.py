@@ -77,9 +77,10 @@ class RequestId:
                 self.headers = {"Idempotency-Key": uuid.uuid4().hex}
                 return
             self._sequence = name, number = sequences.take()
-            # A member rejects a poll that has no identity. So if the member is old, or a proxy removes the sequence,
-            # not even an acquire without a wait is executed twice.
-            self.headers = {"Leasehold-Sequence": f"{name}:{number}:{number}", "Leasehold-Poll-Ms": "30000"}
+            # This key is valid only beside its sequence. So if the member is old, or a proxy removes the sequence, the
+            # acquire is rejected instead of being executed without an identity.
+            sequence = f"{name}:{number}:{number}"
+            self.headers = {"Leasehold-Sequence": sequence, "Idempotency-Key": f"sequence {sequence}"}
             if cluster_id is None and sequences.cluster_id is not None:
                 # Another client saw the format, and the endpoints may have changed hands since.
                 self._assumed_cluster = self.headers["Leasehold-Cluster-Id"] = sequences.cluster_id
@@ -96,7 +97,7 @@ class RequestId:
         """Whether the cluster did not accept the sequence. If so, the next request will have a key."""
         if not isinstance(error, LeaseholdError) or "Leasehold-Sequence" not in self.headers:
             return False
-        unseen = error.code == "INVALID_ARGUMENT" and "Leasehold-Poll-Ms" in str(error)
+        unseen = error.code == "INVALID_ARGUMENT" and "Idempotency-Key" in str(error)
         if unseen and self._announced and not self._sequences.filtered:
             self._sequences.filtered = True
             log.warning("a proxy removes the Leasehold-Sequence header; forward it, or the rate of locks is limited")

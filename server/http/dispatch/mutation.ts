@@ -46,7 +46,9 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   const sequence = request.headers['leasehold-sequence']
   if (header === undefined && sequence === undefined) return null
   const knownMs = context.replica.status.clusterMs
-  if (header === undefined) return { ...parseSequence(String(sequence)), knownMs }
+  // No version accepts a key with a space, so this one fails a request whose sequence is removed or ignored.
+  if (sequence !== undefined && (header === undefined || header === `sequence ${sequence}`))
+    return { ...parseSequence(String(sequence)), knownMs }
   if (sequence !== undefined)
     throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Sequence: send either this or an Idempotency-Key, not both')
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
