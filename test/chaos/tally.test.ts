@@ -54,6 +54,12 @@ t.test('reports supported faults and targets that the run did not cover', async 
   t.same(turns.missing, ['never injected into a follower: a'])
   turns.add(scenario([injected('a', 'follower')]))
   t.same(turns.missing, [])
+  const healthy = new ChaosTally(
+    ['a', 'b'].map((name) => ({ name, healthy: true })),
+    true,
+  )
+  healthy.add(scenario([injected('a', 'several'), injected('b', 'several')]))
+  t.same(healthy.missing, [], 'healthy scenarios target no single member')
   const singleMember = new ChaosTally(named('a', 'b'), false)
   singleMember.add(scenario([injected('a', 'leader'), injected('b', 'leader')]))
   t.same(singleMember.missing, [], 'a single server has no followers')

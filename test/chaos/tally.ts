@@ -12,7 +12,7 @@ const DETAIL_LINE = /^(?:\s|key "|view of )/
 export class ChaosTally {
   readonly #supported: readonly string[]
   readonly #alternating: ReadonlySet<string>
-  readonly #hasFollowers: boolean
+  readonly #needsBothRoles: boolean
   readonly #injections = new Map<string, Record<FaultTarget, number>>()
   #requests = 0
   #unknown = 0
@@ -23,12 +23,13 @@ export class ChaosTally {
   #allowances = NO_ALLOWANCE_COUNTS
 
   /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
-  constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates'>[], hasFollowers: boolean) {
+  constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates' | 'healthy'>[], hasFollowers: boolean) {
     this.#supported = supported.map(({ name }) => name).filter((name) => name !== MIXED)
     this.#alternating = new Set(
       supported.filter(({ alternates }) => hasFollowers && alternates === true).map(({ name }) => name),
     )
-    this.#hasFollowers = hasFollowers
+    const clusterFaults = supported.filter(({ name, healthy }) => name !== MIXED && healthy !== true)
+    this.#needsBothRoles = hasFollowers && clusterFaults.length > 1
     for (const name of this.#supported) this.#injections.set(name, { leader: 0, follower: 0, several: 0 })
   }
 
@@ -65,7 +66,7 @@ export class ChaosTally {
         ...roles.filter((role) => counts[role] === 0).map((role) => `never injected into a ${role}: ${name}`),
       )
     }
-    if (!this.#hasFollowers || this.#supported.length < 2) return missing
+    if (!this.#needsBothRoles) return missing
     return [
       ...missing,
       ...roles.filter((role) => this.#countByTarget(role) === 0).map((role) => `never injected into a ${role}`),
