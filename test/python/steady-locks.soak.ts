@@ -16,8 +16,11 @@ const MINUTES = Number(process.env.TEST_MINUTES ?? 1)
 const RATE_MIN = Number(process.env.TEST_RATE_MIN ?? 1)
 const SAMPLE_MS = 30_000
 const [PROCESSES, THREADS] = [2, 16]
-/** Each thread has an ack mark and a record, and one more record from before it knew the format. */
-const RECORDS_MAX = 3 * PROCESSES * THREADS
+/**
+ * A sequence has an ack mark and a record. Each thread uses one, and may discard one that was idle for a minute, which
+ * the cluster keeps for ten. It also leaves one record from before it knew the format.
+ */
+const RECORDS_MAX = (2 * (1 + 10) + 1) * PROCESSES * THREADS
 const RECORD_BYTES_MAX = 1_024 * RECORDS_MAX
 
 interface Totals {
