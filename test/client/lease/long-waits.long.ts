@@ -37,7 +37,7 @@ t.test('renewFor holds for days at the largest TTL, and counts the time that the
   await runUntil(5.1)
   t.match(await time.until(lost), { reason: 'expired', message: /longer than renewFor.+event loop was blocked/ })
   const days = world.got(OP.renew).map(({ atMs }) => atMs / DAY_MS)
-  t.ok(days.length >= 6 && days.length <= 9 && days.every((day) => day < 3), days.join())
+  t.ok(days.length >= 9 && days.length <= 12 && days.every((day) => day < 3), days.join())
 })
 
 claim('hung work loses its lease by renewFor plus one TTL, and a killed holder after one TTL', async (t, cluster) => {
