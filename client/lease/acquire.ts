@@ -23,15 +23,7 @@ import {
   OK,
   OP,
 } from '@leasehold/protocol/core'
-import {
-  abortedError,
-  checked,
-  invalidArgument,
-  LeaseHeldError,
-  LeaseholdError,
-  LeaseLostError,
-  lossMessage,
-} from '../errors.js'
+import { abortedError, checked, invalidArgument, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
@@ -224,13 +216,14 @@ const requestUntilGranted = (deps: AcquireDeps, args: AcquireArgs): Promise<Leas
 async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
   const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
   for (;;) {
+    // After a missed offer, the next request queues for the rest of the wait. If none is left, it is the last one.
+    const mayQueue = deps.clocks.monotonicMs() < waitEndMs
     const sent = sendAcquire(deps, args, waitEndMs)
     const { call, reply } = await (args.slots === 1 ? sent : needingUpgrade(deps, `slots: ${args.slots}`, sent))
     if (reply.code !== OK && reply.code !== OFFERED) {
       deps.session.answered(call.seq)
-      // An offer was made and expired while this client was silent, so it queues again for the rest of the wait.
-      if (reply.code === ERRORS.LEASE_LOST.wire && call.queued && call.queuedForMs() > 0) continue
-      throw explainMissedOffer(call, args, acquireError(args, reply))
+      if (reply.code === ERRORS.LEASE_LOST.wire && mayQueue && (call.queued || call.attempt > 1)) continue
+      throw acquireError(args, reply)
     }
     const result = reply.code === OK ? GRANTED.decode(reply.fields) : OFFER.decode(reply.fields)
     const { token, ttlMs } = result
@@ -251,9 +244,9 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
       return new Lease(deps, grant)
     } catch (error) {
       deps.cancellations.cancel(call.seq)
-      // If the offer expired or the claim got no reply, queue again for the rest of the wait.
-      const retryable = error instanceof LeaseholdError && (error.retryable || error.code === 'LEASE_LOST')
-      if (!retryable || deps.clocks.monotonicMs() >= waitEndMs) throw explainMissedOffer(call, args, error)
+      if (!(error instanceof LeaseholdError)) throw error
+      const again = error.code === 'LEASE_LOST' ? mayQueue : error.retryable && deps.clocks.monotonicMs() < waitEndMs
+      if (!again) throw error
     }
   }
 }
@@ -289,17 +282,6 @@ function sendAcquire(
     const call = new AcquireCall(deps, args, waitEndMs, waitForever, answered, failed)
     deps.calls.submit(call, Math.min(Math.max(waitEndMs, deps.clocks.monotonicMs()) + timeoutMs, NEVER_MS))
   })
-}
-
-const MISSED_OFFER =
-  'It was only offered, and the offer was not claimed in time. A blocked event loop or a slow connection can cause that; acquire it again'
-
-/** Replaces the usual advice for an expiry, which is to renew: a waiter never had the lease. */
-function explainMissedOffer({ queued }: AcquireCall, { name }: AcquireArgs, error: unknown): unknown {
-  if (!queued || !(error instanceof LeaseLostError)) return error
-  const { token, executed, message } = error
-  if (message !== lossMessage(name, token, 'expired')) return error
-  return new LeaseLostError(name, token, 'expired', executed, lossMessage(name, token, 'expired', MISSED_OFFER))
 }
 
 function acquireError({ name, slots }: AcquireArgs, { code, fields }: Reply): LeaseholdError {

@@ -127,6 +127,24 @@ class LanesTest(Case):
         keys = [re.search(rb"Idempotency-Key: \w+", one)[0] for one in puts]
         self.assertEqual([keys.index(key) for key in keys], [0, 0, 2, 3, 4, 5, 6, 6])
 
+    def test_after_an_offer_is_missed_as_the_wait_ends_one_request_without_a_wait_decides(self):
+        lost = problem(410, "LEASE_LOST", token=6, reason="expired")
+
+        def acquire(last):
+            def answer(request):
+                if b'"waitMs": 0' in request:
+                    return last
+                if request.startswith(b"PUT"):
+                    time.sleep(0.2)
+                    return lost
+                return response(200, {})
+
+            return self.connect(Stub(self, answer).url).acquire("a", wait=0.2)
+
+        self.assertEqual(acquire(response(200, {**GRANT, "remainingMs": 600_000})).token, 7)
+        self.fails("LEASE_HELD", acquire, problem(409, "LEASE_HELD"))
+        self.fails("LEASE_LOST", acquire, lost)
+
     def test_a_wait_longer_than_one_request_keeps_its_place_and_is_canceled_when_it_ends(self):
         member = shared_member()
         proxy = Stub(self, lambda request: forward(member, request))

@@ -91,7 +91,6 @@ class Attempt:
     job: str
     called_ms: float
     since_ms: float
-    worked: bool = False
 
     @property
     def own_name(self) -> str:
@@ -104,8 +103,7 @@ class Attempt:
         if error.code == "INVALID_ARGUMENT":
             raise error
         if error.code != "LEASE_HELD" and not (stopping.is_set() and error.code == "CLOSED"):
-            missed = error.code == "LEASE_LOST" and not self.worked
-            record("failure", job=self.job, fromMs=self.since_ms, toMs=now_ms(), error=str(error), missedOffer=missed)
+            record("failure", job=self.job, fromMs=self.since_ms, toMs=now_ms(), error=str(error))
 
     def admitted(self, quota: str, tokens: int) -> None:
         record("admitted", quota=quota, tokens=tokens, fromMs=self.called_ms, toMs=now_ms())
@@ -113,7 +111,7 @@ class Attempt:
 
     async def work(self, lease: Any, steps: Iterator[float], ensures: bool, slots: int = 1) -> None:
         """`steps` yields the length of each step."""
-        work, self.worked = next(ids), True
+        work = next(ids)
         grant = {"work": work, "name": lease.name, "token": lease.token, "slot": lease.slot, "slots": slots}
         try:
             for step in itertools.takewhile(lambda _: not stopping.is_set(), steps):

@@ -288,6 +288,7 @@ class Acquisition:
             # A wait that is too long for one request has no limit at the cluster, and is canceled when it ends.
             forever = wait_end - time.monotonic() > WAIT_MAX or None
             call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT)
+            may_queue = time.monotonic() < wait_end
             try:
                 self._grant = await _acquire_once(transport, request, call, request_id, wait_end)
                 request_id.acknowledge()  # From here on, `abandon` releases the grant by its token.
@@ -301,8 +302,10 @@ class Acquisition:
                 if request_id.was_refused(error):
                     continue
                 # After a missed offer, or if the cluster has dropped the request, queue again for the rest of the wait.
-                again = isinstance(error, LeaseholdError) and (error.retryable or error.code in ("LEASE_LOST", "STALE"))
-                if not again or time.monotonic() >= wait_end:
+                # If an offer was missed as the wait ended, a last request finds out whether the lease is free.
+                missed = isinstance(error, LeaseLostError) and may_queue
+                again = isinstance(error, LeaseholdError) and (error.retryable or error.code == "STALE")
+                if not missed and not (again and time.monotonic() < wait_end):
                     raise
                 pause = max(getattr(error, "retry_after", 0.0), jitter.uniform(0.01, 0.1))
             await transport.runtime.sleep(max(0.0, min(pause, wait_end - time.monotonic())))

@@ -15,8 +15,6 @@ export interface Attempt {
   readonly calledMs: number
   /** Nothing earlier can explain a failure. It advances while a lease is kept. */
   sinceMs: number
-  /** Set once work has begun under a lease. */
-  worked?: boolean
 }
 
 /** An application calls each job repeatedly, until it shuts down. */
@@ -84,14 +82,13 @@ export class Application {
   }
 
   /** Records an error, unless the application asked for it. Rethrows an error that no fault can explain. */
-  failed({ job, sinceMs, worked = false }: Attempt, error: unknown): void {
+  failed({ job, sinceMs }: Attempt, error: unknown): void {
     if (!(error instanceof LeaseholdError) || error.code === 'INVALID_ARGUMENT') throw error
     if (error.code === 'LEASE_HELD') return
     if (this.stopping && (error.code === 'CLOSED' || error.code === 'ABORTED')) return
     if (this.stopping && error instanceof LeaseLostError && isGivenUp(error.reason)) return
-    const missedOffer = error.code === 'LEASE_LOST' && !worked
     const message = `${error.code}: ${error.message}`
-    this.record({ type: 'failure', job, fromMs: sinceMs, toMs: nowMs(), error: message, missedOffer })
+    this.record({ type: 'failure', job, fromMs: sinceMs, toMs: nowMs(), error: message })
   }
 
   /** Runs a job until the shutdown. */

@@ -53,8 +53,6 @@ export interface Failure extends Span {
   readonly type: 'failure'
   readonly job: string
   readonly error: string
-  /** A wait ended with an offer that expired before the client had claimed it. */
-  readonly missedOffer?: boolean
 }
 
 export type Entry =

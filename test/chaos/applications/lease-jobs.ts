@@ -24,7 +24,6 @@ async function work(app: Application, attempt: Attempt, leases: readonly Lease[]
   const { more, stepMs = STEP_MS, ensures = false } = options
   const { ttlMs } = app.config
   const id = app.nextId()
-  attempt.worked = true
   for (const lease of leases) app.working.add(lease)
   try {
     while (more() && !app.stopping) {

@@ -30,7 +30,7 @@ async function abortThenClose(): Promise<void> {
 
 const SHUTDOWNS: readonly (() => Promise<unknown>)[] = [
   async function handOverThenClose() {
-    const attempt = { job: 'shutdown', calledMs: nowMs(), sinceMs: nowMs() - config.ttlMs, worked: true }
+    const attempt = { job: 'shutdown', calledMs: nowMs(), sinceMs: nowMs() - config.ttlMs }
     await Promise.all(
       [...app.working].map((lease) => handOver(app, lease).catch((error) => app.failed(attempt, error))),
     )

@@ -32,13 +32,6 @@ t.test('only a stall of the same process, for over a tenth of the TTL, excuses a
   t.same(check([{ ...journal('a', failure), killedMs: 60_001 }]), FAILED, 'a later kill is no excuse')
 })
 
-t.test('a stall of over a second excuses a missed offer, and nothing else', async (t) => {
-  const missed: Entry = { ...failure, missedOffer: true }
-  t.same(check([journal('a', stall(50_000, 1_001), missed)]), EXCUSED)
-  t.same(check([journal('a', stall(50_000, 1_000), missed)]), FAILED)
-  t.same(check([journal('a', stall(50_000, 1_001), failure)]), FAILED)
-})
-
 t.test('every grant must be released or transferred', async (t) => {
   const holder = journal('a', work(1, 50_000, 51_000))
   const left = ['progress: at 50000, a under lock with token 1 did not release it']

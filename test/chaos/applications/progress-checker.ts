@@ -7,9 +7,7 @@
  *   gracefully one at a time, a wall clock jumps, or handshakes are slow.
  * - A stall of that same process for more than a tenth of the TTL, or its death. The process measures its stalls
  *   itself, so a lack of CPU counts like a blocking step.
- * - For a missed offer only, a stall of a third of the time to claim it, which does not grow with the TTL.
  */
-import { LIMITS } from '@leasehold/protocol'
 import { entriesOf, type Journal, type Span } from './journal.js'
 import type { GrantEvent } from './safety-checker.js'
 import { collectWork, describeWork } from './work.js'
@@ -56,9 +54,8 @@ export function checkProgress({ journals, events, outages, ttlMs }: ProgressInpu
       ...stallsOver(journal, HARMLESS_STALL_SHARE * ttlMs + STALL_ERROR_MS),
       ...(killedMs === null ? [] : [{ fromMs: killedMs, toMs: Number.POSITIVE_INFINITY }]),
     ]
-    const claimStalls = stallsOver(journal, LIMITS.claimWithinMs / 3)
     for (const failure of entriesOf(journal, 'failure')) {
-      if (overlaps(faults, failure) || (failure.missedOffer === true && overlaps(claimStalls, failure))) excused++
+      if (overlaps(faults, failure)) excused++
       else violations.push(`progress: at ${failure.toMs}, ${failure.job} of ${application} failed: ${failure.error}`)
     }
     const lastWorkByToken = new Map(collectWork([journal]).map((work) => [work.token, work]))

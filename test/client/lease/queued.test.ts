@@ -39,16 +39,31 @@ t.test('a request rejected after QUEUED is retried, and never reported as not ex
   }
 })
 
-t.test('an offer that is missed as the wait ends is not reported as a lack of renewals', async (t) => {
+t.test('after an offer is missed as the wait ends, one request without a wait decides', async (t) => {
   const expired = error('LEASE_LOST', 7, 'expired')
   const offer: Answer = [OFFERED, 7, 3_000, 10_000, false]
-  for (const [code, ...fields] of [expired, offer]) {
-    const world = new FakeWorld()
-    world.answer = ({ op }) => (op === OP.acquire ? [QUEUED, 5] : expired)
-    const failed = failure(world.client().acquire('n', { wait: '1s' }))
-    await world.time.advance(1_100)
-    const { connection, id, attempt } = world.got(OP.acquire)[0]!
-    connection.reply([id, attempt, code, fields])
-    t.match(await world.time.until(failed), { code: 'LEASE_LOST', message: /expired\. It was only offered/ })
+  const lastAnswers = { granted: null, LEASE_HELD: error('LEASE_HELD', 'other', 500, null), LEASE_LOST: expired }
+  // A member that stops may never send QUEUED.
+  for (const first of [[QUEUED, 5] satisfies Answer, error('OUTCOME_UNKNOWN')]) {
+    for (const [code, ...fields] of [expired, offer]) {
+      for (const [expected, last] of Object.entries(lastAnswers)) {
+        const world = new FakeWorld()
+        world.answer = ({ attempt }) => (attempt === 1 ? first : null)
+        const outcome = world
+          .client()
+          .acquire('n', { wait: 200 })
+          .then(
+            () => 'granted',
+            ({ code }) => code,
+          )
+        await world.time.advance(300)
+        world.answer = (request) =>
+          request.op === OP.renew ? expired : ((request.op === OP.acquire ? last : null) ?? world.obliging(request))
+        const sent = world.got(OP.acquire).length
+        const { connection, id, attempt } = world.got(OP.acquire).at(-1)!
+        connection.reply([id, attempt, code, fields])
+        t.strictSame([await world.time.until(outcome), world.got(OP.acquire).length], [expected, sent + 1])
+      }
+    }
   }
 })
