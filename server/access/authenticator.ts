@@ -47,9 +47,6 @@ const LOCKED = {
   file: 'this member is still enabling authentication from its key file',
 } as const
 
-const NO_ISSUER_KEYS =
-  'this member cannot verify JWTs, because it has no keys of an issuer yet; see "issuer keys refused" in its log'
-
 export class Authenticator {
   readonly #options: AuthenticatorOptions
   readonly #failures: AuthFailureLog
@@ -67,12 +64,9 @@ export class Authenticator {
     return awaits === undefined || replica.state.access.enabled ? null : LOCKED[awaits]
   }
 
-  /**
-   * Why clients should not be sent here, or null. Keys of one issuer suffice, so that another's outage is contained.
-   */
+  /** Why clients should not be sent here, or null. */
   get unreadyReason(): string | null {
-    const keyless = this.#options.issuers?.keySets.every(({ keys }) => keys.length === 0)
-    return this.lockedReason ?? (keyless ? NO_ISSUER_KEYS : null)
+    return this.lockedReason ?? this.#options.issuers?.unreadyReason ?? null
   }
 
   get awaitsOperator(): boolean {

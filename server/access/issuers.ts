@@ -4,6 +4,7 @@ import { LRUCache } from 'lru-cache'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { Issuer, type VerifiedToken } from './issuer.js'
 import type { IssuerOptions } from './issuer-options.js'
+import { hasKeys, IssuerReadiness, type IssuerReadinessOptions, NO_KEYS_YET } from './issuer-readiness.js'
 import { KeySet } from './key-set.js'
 import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
@@ -17,6 +18,7 @@ export class Issuers {
     maxSize: ACCESS_LIMITS.cachedGroupsBytesMax,
     sizeCalculation: ({ groups }) => groups.length + 1,
   })
+  #readiness: IssuerReadiness | null = null
 
   /** Throws TlsFileError. */
   static async start(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry): Promise<Issuers> {
@@ -40,7 +42,24 @@ export class Issuers {
     return this.#issuers.map(({ keySet }) => keySet)
   }
 
+  /** Whether this member has keys of any issuer. */
+  get hasKeys(): boolean {
+    return hasKeys(this.keySets)
+  }
+
+  /** Why clients should not be sent here, or null. */
+  get unreadyReason(): string | null {
+    if (this.#readiness !== null) return this.#readiness.unreadyReason
+    return this.hasKeys ? null : NO_KEYS_YET
+  }
+
+  /** Until this is called, a member without keys is unready. */
+  watchCluster(options: IssuerReadinessOptions): void {
+    this.#readiness = new IssuerReadiness(this.keySets, options)
+  }
+
   close(): void {
+    this.#readiness?.close()
     for (const { keySet } of this.#issuers) keySet.close()
   }
 

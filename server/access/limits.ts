@@ -28,6 +28,11 @@ export const ACCESS_LIMITS = {
   keySetSyncMs: 1_000,
   /** How long a stored key set outlasts its use by the leader. */
   unusedKeySetMs: 3_600_000,
+  /** Intervals at which a member without keys asks its peers for theirs, while it is unready and while it is ready. */
+  peerKeysUnreadyMs: 500,
+  peerKeysReadyMs: 5_000,
+  /** How long a peer that is unreachable may still have keys. */
+  silentPeerKeysMs: 15_000,
   /** Entries in the issuers file. */
   issuersMax: 16,
   /** How far the issuer's clock may be ahead. It does not extend a JWT's expiry. */

@@ -7,10 +7,13 @@ import {
   type KeyFile,
   readBootstrapKey,
 } from '../access/index.js'
+import type { ActivityWindow, MemberActivity } from '../http/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
-import { type Address, isLoopback } from '../peers/index.js'
+import { type Address, isLoopback, type PeerListener } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
+import type { Replica } from '../replica/index.js'
 import type { TlsPaths } from '../tls/index.js'
+import { activityAsker } from './activity-query.js'
 import type { OnClose } from './certificates.js'
 import { realClock } from './clock.js'
 import type { Peering } from './peering.js'
@@ -59,6 +62,25 @@ export async function loadAuthConfig(
   onClose(async () => issuers?.close())
   return { auth: { issuers, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }
+
+/** Lets a member without issuer keys find out whether the cluster has any, which decides whether it is ready. */
+export function watchIssuerKeys(
+  { issuers }: AuthConfig['auth'],
+  replica: Replica,
+  listener: PeerListener | null,
+): void {
+  const ask = listener && activityAsker(listener, replica)
+  const askPeers = async () => ask?.({ endMs: realClock.wallMs(), nowMs: realClock.wallMs() }) ?? []
+  issuers?.watchCluster({ replica, clock: realClock, askPeers })
+}
+
+/** Adds what `watchIssuerKeys` needs to this member's answers to its peers. */
+export const withIssuerKeys =
+  ({ issuers }: AuthConfig['auth'], answer: (window: ActivityWindow) => MemberActivity) =>
+  (window: ActivityWindow): MemberActivity & { readonly hasIssuerKeys: boolean } => ({
+    ...answer(window),
+    hasIssuerKeys: issuers?.hasKeys ?? false,
+  })
 
 /**
  * What must enable authentication before the member serves, if anything. An operator must if only authentication would
