@@ -212,13 +212,20 @@ function lead(
 ): Promise<unknown> {
   const { scheduler } = process.sim
   let sinceMs = scheduler.nowMs
-  const onError = (error: unknown): void => process.checkError('lead', sinceMs, error)
+  let roundMs = 0
+  const onError = (error: unknown): void => {
+    const overran = job.renewFor !== undefined && roundMs > job.renewFor - 1
+    roundMs = 0
+    if (!(overran && /took longer than renewFor/.test(String(error)))) process.checkError('lead', sinceMs, error)
+  }
   const run = () =>
     process.client.lead(name, { ...options, renewFor: job.renewFor, onError }, async (lease, signal) => {
       // An error of this round may be due to whatever happened since the last renewal.
       sinceMs = scheduler.nowMs - lease.ttlMs
+      const startMs = scheduler.nowMs
       const isRepeated = onRound(lease)
       await work(process, [lease], job, signal)
+      roundMs = (scheduler.nowMs - startMs) * process.machine.rate
       return isRepeated && process.isRunning ? 'again' : 'stop'
     })
   return process.call('lead', run, options.signal)
