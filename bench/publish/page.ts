@@ -3,12 +3,13 @@ import { etcd } from '../competitors/etcd.js'
 import { isLeasehold, leaseholdCluster, leaseholdOnEtcd, leaseholdSingle } from '../competitors/leasehold.js'
 import { zookeeper } from '../competitors/zookeeper.js'
 import { type BarPanel, renderBars } from '../report/bar-chart.js'
-import { caveats, formatNumber, markdownRow } from '../report/report.js'
+import { caveats, formatNumber, markdownTable } from '../report/report.js'
 import { renderSvg } from '../report/svg-chart.js'
 import { GOODPUT_CHART } from '../scenarios/overload-charts.js'
 import { FIXED_RATE_PER_S, ON_ETCD_RATIO } from '../scenarios/peers.js'
 import { problemsOf } from './refusals.js'
 import { figureOf, hasFigure, type Results, scenarioOf } from './results.js'
+import { scalingTable } from './scaling-table.js'
 
 /** Returns a formatted figure. */
 type Cell = (scenario: string, figure: string) => string
@@ -19,13 +20,9 @@ const ON_ETCD = leaseholdOnEtcd.name
 const FAILOVER_SCENARIOS: Readonly<Record<string, string>> = { [CLUSTER]: 'failover', [ON_ETCD]: 'etcd-failover' }
 const FIXED_RATE = `${formatNumber(FIXED_RATE_PER_S)}/s`
 
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  return [markdownRow(head), `|${'---|'.repeat(head.length)}`, ...rows.map(markdownRow)].join('\n')
-}
-
 /** A table with one row for each lock service. */
 function serviceTable({ services }: Results, head: readonly string[], row: (service: string) => string[]): string {
-  return table(
+  return markdownTable(
     ['Service', ...head],
     services.map(({ name }) => [name, ...row(name)]),
   )
@@ -55,19 +52,24 @@ const headline: Region = (cell) =>
     `- **${cell('quota', 'tryTake()')} ns** for a local rate-limit decision`,
   ].join('\n')
 
-const setup: Region = (_, results) => {
+/** When and where the results were measured. The disk's speed is from the baseline of `scenario`. */
+function runLines(results: Results, scenario: string): string[] {
   const { at, command, durationS, machine, services, busyCores } = results
   const versions = [`Node ${machine.node}`, ...services.flatMap(({ version }) => version ?? [])]
-  const { syncedBatchMs } = scenarioOf(results, 'peers').raw
+  const { syncedBatchMs } = scenarioOf(results, scenario).raw
   return [
-    ...warning(results),
     `- Run: \`${command}\`, ${at.slice(0, 10)}, ${Math.round(durationS)} s, revision ${machine.revision}`,
     `- Hardware: ${machine.cores} cores (${machine.cpu}), ${Math.round(machine.memoryMB / 1_000)} GB, ${formatNumber(syncedBatchMs)} ms per synced write`,
     `- System: ${machine.platform}, with other processes using at most ${Math.max(...busyCores).toFixed(2)} cores between scenarios`,
     `- Versions: ${versions.join(', ')}`,
     ...results.scenarios.flatMap(caveats).map((text) => `- Caveat: ${text}`),
-  ].join('\n')
+  ]
 }
+
+const setup: Region = (_, results) => [...warning(results), ...runLines(results, 'peers')].join('\n')
+
+const scaling: Region = (_, results) =>
+  [...warning(results), scalingTable(results), ...runLines(results, 'scale')].join('\n')
 
 const throughput: Region = (cell, results) =>
   serviceTable(results, ['Cycles/s, 64 in flight', 'Cycles/s, 512 in flight', 'Renewals/s'], (service) =>
@@ -88,7 +90,7 @@ const library: Region = (cell) => {
     latency(cell, 'peers', `${service}: library cycles, 1 in flight`),
   ])
   return [
-    table(['Client library, one process', 'Cycles/s, 512 in flight', 'Lone cycle, p50/p99 ms'], rows),
+    markdownTable(['Client library, one process', 'Cycles/s, 512 in flight', 'Lone cycle, p50/p99 ms'], rows),
     `Checking a held lease with \`remainingMs()\` is local and takes ${cell('check', 'remainingMs()')} ns.`,
   ].join('\n\n')
 }
@@ -119,7 +121,7 @@ const failover: Region = (cell) => {
       ['median', 'max'].map((statistic) => writeGap(cell, service, fault, statistic, role)).join('/'),
     ),
   ]
-  return table(
+  return markdownTable(
     ['Service', 'Client at', 'Leader killed, median/worst ms', 'Leader paused, median/worst ms'],
     [
       ...[CLUSTER, ON_ETCD].flatMap((service) => [row(service, 'the leader'), row(service, 'a follower', 'follower')]),
@@ -142,7 +144,7 @@ const memory: Region = (cell, results) =>
 const ROLES = Object.entries({ leader: 'at the leader', follower: 'at a follower' })
 
 const follower: Region = (cell) =>
-  table(
+  markdownTable(
     ['Per-key decisions, three members', 'Decisions/s, 64 in flight', 'Lone decision, p50/p99 ms'],
     ROLES.map(([role, where]) => [
       where,
@@ -154,7 +156,7 @@ const follower: Region = (cell) =>
 const gateway: Region = (cell) =>
   `A check costs the leader ${cell('gateway', 'CPU time per check, leader')} µs of CPU, **${cell('gateway', 'check / bare')}x** ` +
   `the ${cell('gateway', 'CPU time per request, bare node:http')} µs of a bare \`node:http\` server that answers 204.\n\n` +
-  table(
+  markdownTable(
     ['Latency added behind nginx, one request in flight', 'p50/p99 ms'],
     ROLES.map(([role, where]) => [where, latency(cell, 'gateway', `added by a check, ${role}`)]),
   )
@@ -183,7 +185,7 @@ const summary: Region = (cell, results) => {
   ]
   return [
     ...warning(results),
-    table(head, rows),
+    markdownTable(head, rows),
     '',
     `Checking a held lock takes ${cell('check', 'remainingMs()')} ns, and a local rate-limit decision ${cell('quota', 'tryTake()')} ns.`,
   ].join('\n')
@@ -193,7 +195,7 @@ const rateLimits: Region = (cell, results) => {
   const decisions = (label: string): string =>
     `${cell('quota', `${label}: decisions`)} (${Math.round(figureOf(results, 'quota', `${label}: decisions, driver CPU`))}%)`
   const onServer = ['shared quota', 'per key, 1,000 keys', 'per key, 1,000,000 keys']
-  return table(
+  return markdownTable(
     ['Decisions/s', 'Leasehold', 'Redis'],
     [
       ['local, one process', cell('quota', 'client-side decisions at full speed, one process'), '-'],
@@ -216,12 +218,20 @@ const REGIONS: Readonly<Record<string, Region>> = {
   gateway,
 }
 
+/** The regions of the performance page that `--scaling` writes. */
+const SCALING_REGIONS: typeof REGIONS = { scaling }
+
 const REGION = /^(<!-- generated: (\S+) -->\n)[\s\S]*?^(<!-- end generated -->)/gm
 
-/** Replaces the contents of each region. Throws unless the page has exactly the given regions. */
-export function replaceRegions(page: string, contents: ReadonlyMap<string, string>): string {
+/** Replaces the contents of each region. Throws unless the page has exactly the given regions, apart from those to keep. */
+export function replaceRegions(
+  page: string,
+  contents: ReadonlyMap<string, string>,
+  keep: readonly string[] = [],
+): string {
   const unused = new Set(contents.keys())
-  const replaced = page.replace(REGION, (_, start: string, name: string, end: string) => {
+  const replaced = page.replace(REGION, (region, start: string, name: string, end: string) => {
+    if (keep.includes(name)) return region
     if (!unused.delete(name)) throw new Error(`the page has an unknown or repeated region "${name}"`)
     return `${start}${contents.get(name)}\n${end}`
   })
@@ -229,12 +239,14 @@ export function replaceRegions(page: string, contents: ReadonlyMap<string, strin
   return replaced
 }
 
-function render(page: string, regions: typeof REGIONS, results: Results): string {
+function render(page: string, regions: typeof REGIONS, results: Results, keep: typeof REGIONS = {}): string {
   const cell: Cell = (scenario, figure) => formatNumber(figureOf(results, scenario, figure))
-  return replaceRegions(page, new Map(Object.entries(regions).map(([name, region]) => [name, region(cell, results)])))
+  const contents = new Map(Object.entries(regions).map(([name, region]) => [name, region(cell, results)]))
+  return replaceRegions(page, contents, Object.keys(keep))
 }
 
-export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results)
+export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results, SCALING_REGIONS)
+export const renderScaling = (page: string, results: Results): string => render(page, SCALING_REGIONS, results, REGIONS)
 export const renderReadme = (page: string, results: Results): string => render(page, { summary }, results)
 
 /** Returns the SVG charts by file name. */

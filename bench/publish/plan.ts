@@ -19,3 +19,6 @@ export const PLAN: readonly PlannedStep[] = [
   { scenario: 'peer-failover', seconds: 1, shrink: 4 },
   { scenario: 'overload', seconds: 3 },
 ]
+
+/** The run of `--scaling`, which takes about 5 minutes. */
+export const SCALING_PLAN: readonly PlannedStep[] = [{ scenario: 'scale', seconds: 12 }]

@@ -3,6 +3,8 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { Competitor } from '../competitors/competitor.js'
+import { etcd } from '../competitors/etcd.js'
 import { COMPETITORS } from '../competitors/index.js'
 import { BENCH } from '../limits.js'
 import { type PublishOptions, UsageError } from '../options.js'
@@ -13,8 +15,8 @@ import { runIsolated, type ScenarioRequest } from '../system/isolate.js'
 import { hasNginx } from '../system/nginx.js'
 import { aimsText } from './aims.js'
 import { BUSY_CORES, sampleBusyCores, waitForIdle } from './idle.js'
-import { renderCharts, renderPage, renderReadme } from './page.js'
-import { PLAN } from './plan.js'
+import { renderCharts, renderPage, renderReadme, renderScaling } from './page.js'
+import { PLAN, type PlannedStep, SCALING_PLAN } from './plan.js'
 import { problemsOf, Refusal, wrongNode } from './refusals.js'
 import { type Results, readReport } from './results.js'
 
@@ -23,18 +25,53 @@ const PAGE = join(ROOT, 'docs/concepts/performance.md')
 const README = join(ROOT, 'README.md')
 const IMAGES = join(ROOT, 'docs/images')
 /** Ignored by git. */
-const RESULTS = join(ROOT, 'bench/results/published.json')
+const RESULTS = join(ROOT, 'bench/results')
+
+/** Figures that are measured in one run, and the files that show them. */
+interface Publication {
+  /** Follows `--publish` in the command that measures it. */
+  readonly flag: string
+  readonly resultsFile: string
+  readonly plan: readonly PlannedStep[]
+  readonly competitors: readonly Competitor[]
+  readonly needsNginx: boolean
+  /** Returns the new contents by path. */
+  render(results: Results): Promise<ReadonlyMap<string, string>>
+}
+
+const COMPARISON: Publication = {
+  flag: '',
+  resultsFile: 'published.json',
+  plan: PLAN,
+  competitors: COMPETITORS,
+  needsNginx: true,
+  render: async (results) =>
+    new Map([
+      [PAGE, renderPage(await readFile(PAGE, 'utf8'), results)],
+      [README, renderReadme(await readFile(README, 'utf8'), results)],
+      ...[...renderCharts(results)].map(([name, svg]) => [join(IMAGES, name), svg] as const),
+    ]),
+}
+
+const SCALING: Publication = {
+  flag: ' --scaling',
+  resultsFile: 'scaling.json',
+  plan: SCALING_PLAN,
+  competitors: [etcd],
+  needsNginx: false,
+  render: async (results) => new Map([[PAGE, renderScaling(await readFile(PAGE, 'utf8'), results)]]),
+}
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const isTrial = ({ seconds, shrink }: PublishOptions): boolean => seconds !== undefined || shrink !== 1
 
-async function checkPrerequisites(options: PublishOptions): Promise<void> {
+async function checkPrerequisites({ competitors, needsNginx }: Publication, options: PublishOptions): Promise<void> {
   const node = isTrial(options)
     ? null
     : wrongNode(process.versions.node, await readFile(join(ROOT, 'Dockerfile'), 'utf8'))
   if (node !== null) throw new Refusal(`${node}\nUse that version, or add --seconds or --shrink for a trial.`)
-  const nginx = hasNginx() ? null : 'nginx is not on the PATH (Debian: nginx, in /usr/sbin)'
-  const missing = [cpuLimitUnavailable(), nginx, ...COMPETITORS.map((one) => one.unavailableReason())].filter(
+  const nginx = !needsNginx || hasNginx() ? null : 'nginx is not on the PATH (Debian: nginx, in /usr/sbin)'
+  const missing = [cpuLimitUnavailable(), nginx, ...competitors.map((one) => one.unavailableReason())].filter(
     (why) => why !== null,
   )
   if (missing.length > 0) throw new UsageError(`--publish cannot measure every row:\n${missing.join('\n')}`)
@@ -49,7 +86,11 @@ function runTwiceAtMost(request: ScenarioRequest): Promise<ScenarioReport> {
 }
 
 /** Saves the results after each scenario, so that a failure loses none. Stops early if the machine is busy. */
-async function measure(options: PublishOptions, path: string): Promise<Results> {
+async function measure(
+  { flag, plan, competitors }: Publication,
+  options: PublishOptions,
+  path: string,
+): Promise<Results> {
   const { seconds, shrink, skipPeers } = options
   const machine = machineInfo()
   print(`${machineText(machine)}\n`)
@@ -58,15 +99,15 @@ async function measure(options: PublishOptions, path: string): Promise<Results> 
   const trial = isTrial(options)
   const trialFlags =
     (seconds === undefined ? '' : ` --seconds ${seconds}`) + (shrink === 1 ? '' : ` --shrink ${shrink}`)
-  const services = COMPETITORS.map((one) => ({ name: one.name, version: one.version() }))
+  const services = competitors.map((one) => ({ name: one.name, version: one.version() }))
   const scenarios: ScenarioReport[] = []
   const checkIdle = (): Promise<number> => (trial ? sampleBusyCores() : waitForIdle())
   const busyCores = [await checkIdle()]
   const results = (): Results => ({
     at: new Date().toISOString(),
-    command: `npm run bench -- --publish${trialFlags}${skipPeers ? ' --skip-peers' : ''}`,
+    command: `npm run bench -- --publish${flag}${trialFlags}${skipPeers ? ' --skip-peers' : ''}`,
     trial,
-    complete: !skipPeers && scenarios.length === PLAN.length,
+    complete: !skipPeers && scenarios.length === plan.length,
     durationS: elapsedS(),
     machine,
     busyCores,
@@ -77,9 +118,9 @@ async function measure(options: PublishOptions, path: string): Promise<Results> 
   await mkdir(dirname(path), { recursive: true })
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-'))
   try {
-    for (const [i, step] of PLAN.entries()) {
+    for (const [i, step] of plan.entries()) {
       if (!trial && busyCores.at(-1)! > BUSY_CORES) break
-      print(`[${i + 1}/${PLAN.length}] ${step.scenario}, at ${Math.round(elapsedS())} s`)
+      print(`[${i + 1}/${plan.length}] ${step.scenario}, at ${Math.round(elapsedS())} s`)
       const run = {
         seconds: seconds ?? step.seconds,
         shrink: shrink * (step.shrink ?? 1),
@@ -100,15 +141,12 @@ async function measure(options: PublishOptions, path: string): Promise<Results> 
   return results()
 }
 
-async function render(path: string): Promise<void> {
+async function render(publication: Publication, path: string): Promise<void> {
   const results = (await readReport(path)) as Results
-  if (results.complete !== true)
-    throw new UsageError(`cannot render ${path}: it is not from a whole run of --publish. Run --publish first`)
-  const files = new Map([
-    [PAGE, renderPage(await readFile(PAGE, 'utf8'), results)],
-    [README, renderReadme(await readFile(README, 'utf8'), results)],
-  ])
-  for (const [name, svg] of renderCharts(results)) files.set(join(IMAGES, name), svg)
+  const command = `--publish${publication.flag}`
+  if (results.complete !== true || results.scenarios[0]?.scenario !== publication.plan[0]!.scenario)
+    throw new UsageError(`cannot render ${path}: it is not from a whole run of ${command}. Run ${command} first`)
+  const files = await publication.render(results)
   await mkdir(IMAGES, { recursive: true })
   for (const [file, text] of files) {
     await writeFile(file, text)
@@ -118,12 +156,13 @@ async function render(path: string): Promise<void> {
 
 /** Throws Refusal instead of publishing unreliable figures, unless the run is a trial. */
 export async function publish(options: PublishOptions): Promise<void> {
-  const path = options.json ?? RESULTS
-  if (!options.measure) return render(path)
-  await checkPrerequisites(options)
-  const results = await measure(options, path)
+  const publication = options.scaling ? SCALING : COMPARISON
+  const path = options.json ?? join(RESULTS, publication.resultsFile)
+  if (!options.measure) return render(publication, path)
+  await checkPrerequisites(publication, options)
+  const results = await measure(publication, options, path)
   if (results.scenarios.length > 0) {
-    print(aimsText([results]))
+    if (!options.scaling) print(aimsText([results]))
     for (const warning of results.scenarios.flatMap(caveats)) print(`Warning: ${warning}.`)
     print(`measured for ${Math.round(results.durationS)} s; wrote ${path}`)
   }
@@ -132,5 +171,5 @@ export async function publish(options: PublishOptions): Promise<void> {
     throw new Refusal(
       `${problems.join('\n')}\nRun it again on an idle machine, or add --seconds or --shrink for a trial.`,
     )
-  if (!options.skipPeers) await render(path)
+  if (!options.skipPeers) await render(publication, path)
 }

@@ -211,6 +211,10 @@ export function markdownRow(cells: readonly string[]): string {
   return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
 }
 
+export function markdownTable(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  return [markdownRow(head), `|${'---|'.repeat(head.length)}`, ...rows.map(markdownRow)].join('\n')
+}
+
 /** Returns the contents by path of the Markdown report at `path` and of the SVG charts next to it. */
 export function reportFiles(report: Report, path: string): ReadonlyMap<string, string> {
   const { dir, name } = parse(path)

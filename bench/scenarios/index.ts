@@ -29,6 +29,7 @@ import { push } from './push.js'
 import { quota } from './quota.js'
 import { reads } from './reads.js'
 import { renew } from './renew.js'
+import { scale } from './scale.js'
 import { shards } from './shards.js'
 import { slots } from './slots.js'
 import { slowdisk } from './slow-disk.js'
@@ -69,4 +70,5 @@ export const SCENARIOS: readonly Scenario[] = [
   onEtcd,
   etcdFailover,
   peerFailover,
+  scale,
 ]

@@ -19,14 +19,20 @@ export interface ClusterOptions {
   readonly inspect?: boolean
   /** Keeps the log in a new etcd on loopback, instead of using built-in Raft. */
   readonly onEtcd?: boolean
+  /** Keeps the log under a prefix of a running etcd, which the caller compacts and stops. */
+  readonly sharedEtcd?: { readonly etcd: EtcdCluster; readonly prefix: string }
 }
 
-const ETCD_NODES = 3
+export const ETCD_NODES = 3
 export const ETCD_PREFIX = '/leasehold/'
 
+function prefixFlags({ endpoints }: EtcdCluster, prefix: string, peerAddress: string): string[] {
+  return ['--peer-listen', peerAddress, '--etcd', endpoints.join(), '--etcd-prefix', prefix]
+}
+
 /** The `serve` flags of a member on an etcd that no other program uses. */
-export function etcdFlags({ endpoints }: EtcdCluster, peerAddress: string): string[] {
-  return ['--peer-listen', peerAddress, '--etcd', endpoints.join(), '--etcd-prefix', ETCD_PREFIX, '--etcd-compact']
+export function etcdFlags(etcd: EtcdCluster, peerAddress: string): string[] {
+  return [...prefixFlags(etcd, ETCD_PREFIX, peerAddress), '--etcd-compact']
 }
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
@@ -60,6 +66,7 @@ export class Cluster {
     flags: extraFlags = [],
     inspect = false,
     onEtcd = false,
+    sharedEtcd,
   }: ClusterOptions): Promise<Cluster> {
     const etcd = onEtcd ? await EtcdCluster.start({ nodes: ETCD_NODES }) : null
     const ports = await freePorts((inspect ? 3 : 2) * members)
@@ -67,13 +74,16 @@ export class Cluster {
     const hosts = names.map((_, i) => (network === null ? '127.0.0.1' : memberAddress(i + 1)))
     const peerAt = (i: number) => `${hosts[i]}:${ports[members + i]}`
     const peers = names.map((name, i) => `${name}=${peerAt(i)}`).join(',')
+    const engineFlags = (peerAddress: string): string[] => {
+      if (sharedEtcd !== undefined) return prefixFlags(sharedEtcd.etcd, sharedEtcd.prefix, peerAddress)
+      if (etcd !== null) return etcdFlags(etcd, peerAddress)
+      return members === 1 ? [] : ['--peer-listen', peerAddress, '--cluster', peers]
+    }
     const servers: ServerProcess[] = []
     const cluster = new Cluster(servers, etcd)
     try {
       for (const [i, name] of names.entries()) {
-        const raftFlags = members === 1 ? [] : ['--peer-listen', peerAt(i), '--cluster', peers]
-        const peering = etcd === null ? raftFlags : etcdFlags(etcd, peerAt(i))
-        const flags = [...peering, ...extraFlags, ...(network === null ? [] : ['--insecure'])]
+        const flags = [...engineFlags(peerAt(i)), ...extraFlags, ...(network === null ? [] : ['--insecure'])]
         const commandPrefix = network?.commandPrefix(i + 1) ?? []
         const [host, port] = [hosts[i]!, ports[i]!]
         const inspectPort = inspect ? ports[2 * members + i] : undefined

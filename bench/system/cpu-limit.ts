@@ -13,7 +13,7 @@ const ROOT = '/sys/fs/cgroup/cpu'
 const NAME = /^leasehold-bench-(\d+)$/
 const nameOf = (pid: number): string => `leasehold-bench-${pid}`
 /** A process that exhausts its quota is paused until the next period, so a short period better mimics a slow CPU. */
-const PERIOD_US = 20_000
+export const PERIOD_US = 20_000
 /** The kernel's minimum. */
 const QUOTA_US_MIN = 1_000
 
@@ -68,11 +68,11 @@ export class CpuLimit {
 
   /**
    * Pins all threads to one CPU. Otherwise the first CPU to run can get all of a small quota, and while one thread
-   * collects garbage there, the others stall for many periods.
+   * collects garbage there, the others stall for many periods. Consecutive values of `position` get different CPUs.
    */
-  pin(): void {
+  pin(position: number = this.#pid): void {
     this.#pinned = true
-    setAffinity(this.#pid, String(this.#pid % cpus().length))
+    setAffinity(this.#pid, String(position % cpus().length))
   }
 
   /** Removes the limit. Idempotent, and safe after the process has exited. */

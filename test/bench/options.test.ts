@@ -44,13 +44,27 @@ t.test('all usage errors are reported at once', async (t) => {
 })
 
 t.test('--publish and --render take no scenario, and only the flags that apply to them', async (t) => {
-  t.same(parse('--publish'), { measure: true, seconds: undefined, shrink: 1, skipPeers: false, json: undefined })
+  t.same(parse('--publish'), {
+    measure: true,
+    scaling: false,
+    seconds: undefined,
+    shrink: 1,
+    skipPeers: false,
+    json: undefined,
+  })
   t.match(parse('--publish', '--skip-peers'), { skipPeers: true })
   t.match(parse('--render', '--json', 'x.json'), { measure: false, json: 'x.json' })
   t.match(problems('--publish', 'lease'), /--publish: cannot be combined with lease/)
   t.match(problems('--publish', '--render'), /cannot be combined with --render/)
   t.match(problems('--render', '--seconds', '1'), /cannot be combined with --seconds/)
   t.match(problems('--publish=yes'), /takes no value/)
+})
+
+t.test('--scaling goes with --publish or --render', async (t) => {
+  t.match(parse('--publish', '--scaling'), { measure: true, scaling: true })
+  t.match(parse('--render', '--scaling'), { measure: false, scaling: true })
+  t.equal(problems('lease', '--scaling'), '--scaling: needs --publish or --render')
+  t.equal(problems('--publish', '--scaling=no'), '--scaling: takes no value')
 })
 
 t.test('--compare takes exactly two files', async (t) => {

@@ -2,7 +2,7 @@ import { aimsText } from '#bench/publish/aims.js'
 import { comparisonText } from '#bench/publish/compare.js'
 import { busyMs, waitForIdle } from '#bench/publish/idle.js'
 import { replaceRegions } from '#bench/publish/page.js'
-import { PLAN } from '#bench/publish/plan.js'
+import { PLAN, SCALING_PLAN } from '#bench/publish/plan.js'
 import { problemsOf, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
@@ -22,6 +22,7 @@ t.test('regions are replaced, and the prose around them is kept', async (t) => {
   t.equal(replaceRegions(page, contents), page, 'rendering again changes nothing')
   t.throws(() => replaceRegions(region('a', ''), contents), /lacks the regions: b/)
   t.throws(() => replaceRegions(page + region('c', ''), contents), /unknown or repeated region "c"/)
+  t.equal(replaceRegions(page + region('c', 'kept\n'), contents, ['c']), page + region('c', 'kept\n'))
 })
 
 t.test('a missing figure or scenario is an error, and an unmeasured figure is NaN', async (t) => {
@@ -33,7 +34,7 @@ t.test('a missing figure or scenario is an error, and an unmeasured figure is Na
 })
 
 t.test('the plan names only scenarios that exist', async (t) => {
-  for (const { scenario } of PLAN)
+  for (const { scenario } of [...PLAN, ...SCALING_PLAN])
     t.ok(
       SCENARIOS.some(({ name }) => name === scenario),
       scenario,

@@ -1,4 +1,5 @@
 import { SCENARIOS } from '#bench/scenarios/index.js'
+import { scaleUnavailable } from '#bench/scenarios/scale.js'
 import { cpuLimitUnavailable } from '#bench/system/cpu-limit.js'
 import { slowFsyncUnavailable } from '#bench/system/slow-fsync.js'
 import t from '#tap'
@@ -42,6 +43,14 @@ t.test('overload runs, and every figure is a number', { skip: cpuLimitUnavailabl
 
 t.test('storm runs, and every figure is a number', { skip: cpuLimitUnavailable() ?? false }, async (t) => {
   await runTiny(t, 'storm', { seconds: 0.5, shrink: 10 })
+})
+
+t.test('scale runs, and every load has successes', { skip: scaleUnavailable() ?? false }, async (t) => {
+  const report = await runTiny(t, 'scale', { seconds: 1 })
+  assertHasTargets(t, report)
+  const throughputs = report.findings.filter(({ name }) => name.endsWith(': throughput'))
+  t.equal(throughputs.length, 12)
+  for (const { name, value } of throughputs) t.ok(value > 0, name)
 })
 
 const missing = cpuLimitUnavailable() ?? slowFsyncUnavailable()
