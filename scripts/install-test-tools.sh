@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
-# message. Usage: install-test-tools.sh [--tests-only]; the option omits the services that only benchmarks compare with.
+# message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: etcd 3.5 and
+# buildah for the soak, and the services that benchmarks compare with.
 # Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools.txt pins their versions.
 # The distribution's release determines the others: its archive keeps only the current revision of a package.
 # Add ~/.cache/leasehold-tools/bin to PATH.
@@ -12,7 +13,10 @@ wanted=(
   nginx:nginx haproxy:haproxy promtool:prometheus systemd-analyze:systemd chromium:chromium
   '/usr/lib/postgresql/*/bin/initdb:postgresql' mariadbd:mariadb-server-core zsh:zsh
 )
-[ "${1:-}" = --tests-only ] || wanted+=(/usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server)
+[ "${1:-}" = --tests-only ] || wanted+=(
+  /usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server
+  buildah:buildah debootstrap:debootstrap
+)
 
 packages=()
 for entry in "${wanted[@]}"; do
@@ -29,6 +33,10 @@ if [ ${#packages[@]} -gt 0 ]; then
   fi
   $as_root env DEBIAN_FRONTEND=noninteractive \
     apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
+fi
+
+if [ "${1:-}" != --tests-only ]; then
+  "$(dirname "$0")/install-etcd-3.5.sh" || echo 'etcd 3.5 was not installed: the soak will skip its tests on it' >&2
 fi
 
 tools=$HOME/.cache/leasehold-tools

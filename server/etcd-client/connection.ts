@@ -3,8 +3,6 @@
  * and a frozen node keeps its sockets open. So after a silence, calls go to a new gRPC channel, while those in flight
  * continue on the old one. The first channel to get an answer stays in use.
  */
-import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import type { PeerCertificate } from 'node:tls'
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js'
@@ -13,14 +11,11 @@ import { FROM_ETCD, STALE_TOKEN } from './errors.js'
 import type { LoginBackoff } from './login-backoff.js'
 import { PinnedClient } from './pinned-client.js'
 import { AUTHENTICATE, type Method, TXN } from './schema.js'
+import { checkHost, hostOf, readIfSet, readTlsFiles, type TlsFiles } from './tls.js'
 import type { Token, TokenCache } from './token-cache.js'
 
 /** The files are read for each new connection or token, so replacing them needs no restart. */
-export interface EtcdCredentials {
-  /** The CA of etcd's certificates. Default: Node's trusted CAs. */
-  readonly caFile?: string | undefined
-  readonly certFile?: string | undefined
-  readonly keyFile?: string | undefined
+export interface EtcdCredentials extends TlsFiles {
   readonly user?: string | undefined
   readonly passwordFile?: string | undefined
 }
@@ -44,6 +39,9 @@ export class ReplacedChannelError extends Error {}
 const DEADLINE_MS_MIN = 5_000
 const DEADLINE_MARGIN_MS = 1_000
 
+export const deadlineMsOf = ({ timeoutMs = 0 }: ConnectionOptions): number =>
+  Math.max(DEADLINE_MS_MIN, timeoutMs + DEADLINE_MARGIN_MS)
+
 /** What all connections to one endpoint share. */
 export interface Logins {
   readonly backoff: LoginBackoff
@@ -56,6 +54,8 @@ export interface Route extends Logins {
   readonly pinned?: () => string | null
   /** One of the IP addresses of the endpoint's name. Default: any. */
   readonly address?: string | undefined
+  /** Receives etcd's certificate, once a handshake has verified its chain. */
+  readonly onCertificate?: (certificate: PeerCertificate) => void
 }
 
 const CHANNEL_OPTIONS = {
@@ -74,31 +74,33 @@ const CHANNEL_OPTIONS = {
 /** grpc-js always sends a TLS server name. An IP address is not allowed there, so this reserved name stands in. */
 const NO_SERVER_NAME = { 'grpc.ssl_target_name_override': 'etcd.invalid' } as const
 
-const readIfSet = (path: string | undefined): Buffer | null => (path === undefined ? null : readFileSync(path))
-
 /** Throws if a file cannot be read or parsed. */
 function createClient(endpoint: string, given: EtcdCredentials & Route): PinnedClient {
   return new PinnedClient(createGrpcClient(endpoint, given), endpoint, given.pinned)
 }
 
-function createGrpcClient(endpoint: string, { caFile, keyFile, certFile, address }: EtcdCredentials & Route): Client {
-  const { protocol, hostname, port } = new URL(endpoint)
+function createGrpcClient(endpoint: string, given: EtcdCredentials & Route): Client {
+  const { address, onCertificate } = given
+  const url = new URL(endpoint)
+  const { protocol, hostname, port } = url
   const withPort = (host: string): string => `${host}:${port || (protocol === 'https:' ? 443 : 80)}`
   const target = `dns:${withPort(address === undefined ? hostname : isIP(address) === 6 ? `[${address}]` : address)}`
   const options = { ...CHANNEL_OPTIONS, 'grpc.default_authority': withPort(hostname) }
   if (protocol !== 'https:') return new Client(target, credentials.createInsecure(), options)
-  const files = [readIfSet(caFile), readIfSet(keyFile), readIfSet(certFile)] as const
-  const ip = hostname.replace(/^\[|\]$/g, '')
+  const { ca, key, cert } = readTlsFiles(given)
+  const host = hostOf(url)
+  const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
+    onCertificate?.(certificate)
+    return checkHost(host, certificate)
+  }
+  const tls = credentials.createSsl(ca, key, cert, { checkServerIdentity })
+  if (isIP(host) !== 0) return new Client(target, tls, { ...CHANNEL_OPTIONS, ...NO_SERVER_NAME })
   const named = address === undefined ? CHANNEL_OPTIONS : { ...options, 'grpc.ssl_target_name_override': hostname }
-  if (isIP(ip) === 0) return new Client(target, credentials.createSsl(...files), named)
-  const checkServerIdentity = (_: string, { raw }: PeerCertificate): Error | undefined =>
-    new X509Certificate(raw).checkIP(ip) === undefined ? new Error(`${ip} is not among its altnames`) : undefined
-  const tls = credentials.createSsl(...files, { checkServerIdentity })
-  return new Client(target, tls, { ...CHANNEL_OPTIONS, ...NO_SERVER_NAME })
+  return new Client(target, tls, named)
 }
 
 /** Drops the byte order mark and the line ending that editors add. Throws EtcdError. */
-function readPassword(path: string | undefined): string {
+export function readPassword(path: string | undefined): string {
   try {
     return (readIfSet(path)?.toString() ?? '').replace(/^\uFEFF|\r?\n$/g, '')
   } catch (error) {
@@ -120,7 +122,7 @@ export class Connection {
   constructor(endpoint: string, given: ConnectionOptions & Route) {
     this.#endpoint = endpoint
     this.#credentials = given
-    this.#deadlineMs = Math.max(DEADLINE_MS_MIN, (given.timeoutMs ?? 0) + DEADLINE_MARGIN_MS)
+    this.#deadlineMs = deadlineMsOf(given)
     this.#channel = { client: createClient(endpoint, given), calls: 0 }
   }
 

@@ -1,11 +1,13 @@
 /** Turns gRPC errors from etcd into messages that name the cause and the remedy. */
 import { EtcdError } from '../ports/index.js'
-import { COMPACT, type Method, STATUS } from './schema.js'
+import { COMPACT, type Method } from './schema.js'
 
 type GrpcError = Error & { readonly details?: string }
 
 /** The error comes from etcd itself, and not from the network or a proxy. */
 export const FROM_ETCD = /etcdserver:|auth:/
+
+export const PERMISSION_DENIED = /permission denied/
 
 /** The token has expired, is unknown after a restart of etcd, or predates a change of roles or passwords. */
 export const STALE_TOKEN =
@@ -17,9 +19,14 @@ const CAUSES: readonly (readonly [pattern: RegExp, kind: EtcdError['kind'], advi
     'full',
     'is out of space: compact and defragment it, then run "etcdctl alarm disarm"; Leasehold resumes by itself',
   ],
+  [
+    /corrupt cluster/,
+    'unavailable',
+    'has raised its CORRUPT alarm: repair or replace the node that "etcdctl alarm list" names, then disarm it',
+  ],
   [/authentication failed/, 'denied', 'rejected the credentials: check --etcd-user and --etcd-password-file'],
   [/user name is empty/, 'denied', 'requires authentication: set --etcd-user and --etcd-password-file, or --etcd-cert'],
-  [/permission denied/, 'denied', "denied the request: grant this user's role read and write access to the prefix"],
+  [PERMISSION_DENIED, 'denied', "denied the request: grant this user's role read and write access to the prefix"],
   [
     /request is too large|grpc: received message larger than max/,
     'denied',
@@ -37,14 +44,12 @@ const CAUSES: readonly (readonly [pattern: RegExp, kind: EtcdError['kind'], advi
     'unavailable',
     'did not complete a TLS handshake: if it has no TLS, use http://',
   ],
-  [/no leader|leader changed|request timed out/, 'unavailable', 'has no leader: it is electing one, or has no quorum'],
+  [/no leader|leader changed|leader failure/, 'unavailable', 'has no leader: it is electing one, or has no quorum'],
+  [/request timed out/, 'unavailable', 'timed out: check its disks, its load and the network between its nodes'],
 ]
 
-/** etcd reserves these methods for its root role, depending on its version. Access to the prefix does not help. */
-const ROOT_ONLY = new Map<Method<unknown>, string>([
-  [STATUS, 'reports its size only to the root role, so Leasehold cannot stop before it is full: upgrade etcd'],
-  [COMPACT, "lets only the root role compact: replace --etcd-compact with etcd's --auto-compaction-retention"],
-])
+/** Recent releases reserve compaction for the root role. Access to the prefix does not help. */
+const COMPACT_ADVICE = "lets only the root role compact: replace --etcd-compact with etcd's --auto-compaction-retention"
 
 /** The server accepted a TCP connection, and closed it before HTTP/2 began. A TLS alert can get lost that way. */
 const HUNG_UP = /^No connection established.*(Failed to connect|ECONNRESET|EPIPE|Protocol error)/s
@@ -61,6 +66,12 @@ const reasonOf = (error: GrpcError): string =>
     .replace(/ \(\d{4}-[\d:.TZ-]+\)/, '')
     .trim()
 
+/** For an error from reading or parsing the credential files. */
+export function unusableFiles(error: Error): EtcdError {
+  if (error instanceof EtcdError) return error
+  return new EtcdError('denied', `cannot use --etcd-ca, --etcd-cert or --etcd-key: ${error.message}`)
+}
+
 export function toEtcdError(endpoint: string, method: Method<unknown>, error: GrpcError): EtcdError {
   if (error instanceof EtcdError) return error
   if (error.cause instanceof EtcdError) return error.cause
@@ -68,6 +79,6 @@ export function toEtcdError(endpoint: string, method: Method<unknown>, error: Gr
   const hungUp = HUNG_UP.test(error.details ?? '')
   const fallback = hungUp ? HUNG_UP_ADVICE[endpoint.startsWith('https:') ? 'https' : 'http'] : 'is unavailable'
   const [, kind = 'unavailable', advice = fallback] = CAUSES.find(([pattern]) => pattern.test(reason)) ?? []
-  const rootOnly = /permission denied/.test(reason) ? ROOT_ONLY.get(method) : undefined
+  const rootOnly = method === COMPACT && PERMISSION_DENIED.test(reason) ? COMPACT_ADVICE : undefined
   return new EtcdError(kind, `etcd at ${endpoint} ${rootOnly ?? advice} (${reason})`)
 }

@@ -4,6 +4,7 @@ import { isIP } from 'node:net'
 import type {
   Comparison,
   DatabaseSize,
+  EndpointReport,
   Etcd,
   KeyRange,
   KeyValue,
@@ -14,20 +15,27 @@ import type {
   TransactionResult,
   WatchListener,
 } from '../ports/index.js'
-import { EtcdError } from '../ports/index.js'
-import { Connection, type ConnectionOptions, type Logins, ReplacedChannelError, type Route } from './connection.js'
-import { FROM_ETCD, toEtcdError } from './errors.js'
+import {
+  Connection,
+  type ConnectionOptions,
+  deadlineMsOf,
+  type Logins,
+  ReplacedChannelError,
+  type Route,
+} from './connection.js'
+import { FROM_ETCD, toEtcdError, unusableFiles } from './errors.js'
+import { Inspector } from './inspector.js'
 import { LoginBackoff, WRONG_PASSWORD } from './login-backoff.js'
+import { MetricsReader } from './metrics-reader.js'
+import { completeSize, type NodeStatus, readStatus } from './node-status.js'
 import {
   COMPACT,
-  type Int64,
   type Method,
   NO_DELETIONS,
   PAST_RANGE,
-  STATUS,
-  type StatusResponse,
   TARGET,
   TXN,
+  toNumber,
   WATCH,
   type WatchResponse,
   type WireHeader,
@@ -48,8 +56,6 @@ const SEARCH_EVERY_MS = 30_000
 
 const resolveAll = async (hostname: string): Promise<string[]> =>
   (await lookup(hostname, { all: true })).map(({ address }) => address)
-
-const toNumber = (value: Int64): number => Number(value.toString())
 
 const toHeader = ({ clusterId, revision }: WireHeader): ResponseHeader => ({
   clusterId: clusterId.toString(16),
@@ -82,9 +88,12 @@ export class GrpcEtcd implements Etcd {
   /** Ends each open watch. */
   readonly #watches = new Set<() => void>()
   readonly #logins: ReadonlyMap<string, Logins>
+  readonly #metrics: ReadonlyMap<string, MetricsReader>
+  readonly #inspector: Inspector
   #pinned: string | null = null
   #current = 0
   #nextSearchMs = 0
+  #sizeWasRead = false
   #closed = false
 
   constructor(options: GrpcEtcdOptions) {
@@ -92,6 +101,9 @@ export class GrpcEtcd implements Etcd {
     this.#logins = new Map(
       options.endpoints.map((endpoint) => [endpoint, { backoff: new LoginBackoff(), tokens: new TokenCache() }]),
     )
+    const forMetrics = { ...options, deadlineMs: deadlineMsOf(options) }
+    this.#metrics = new Map(options.endpoints.map((endpoint) => [endpoint, new MetricsReader(endpoint, forMetrics)]))
+    this.#inspector = new Inspector(options)
   }
 
   get endpoint(): string {
@@ -121,6 +133,7 @@ export class GrpcEtcd implements Etcd {
   disconnect(endpoint: string): void {
     this.#connections.get(endpoint)?.close()
     this.#connections.delete(endpoint)
+    this.#metrics.get(endpoint)?.disconnect()
     if (endpoint === this.endpoint) this.switchEndpoint()
   }
 
@@ -153,11 +166,21 @@ export class GrpcEtcd implements Etcd {
   }
 
   async size(): Promise<DatabaseSize> {
-    const status = await this.#call(STATUS, {})
+    const { endpoint } = this
+    const access = { endpoint, metrics: this.#metrics.get(endpoint)!, call: this.#call.bind(this) }
+    const status = await readStatus(access)
     this.#moveToLeader(status)
-    const { fileBytes, usedBytes, quotaBytes } = status
-    const size = { fileBytes: toNumber(fileBytes), usedBytes: toNumber(usedBytes) || toNumber(fileBytes) }
-    return toNumber(quotaBytes) > 0 ? { ...size, quotaBytes: toNumber(quotaBytes) } : size
+    if (this.#sizeWasRead) return status.size
+    this.#sizeWasRead = true
+    return completeSize(access, status)
+  }
+
+  async inspect(key: string): Promise<readonly EndpointReport[]> {
+    const inspect = async (endpoint: string): Promise<EndpointReport[]> => {
+      const route = { pinned: () => this.#pinned, backoff: this.#logins.get(endpoint)!.backoff }
+      return this.#inspector.inspect(endpoint, await this.#addressesOf(endpoint), route, key)
+    }
+    return (await Promise.all(this.#options.endpoints.map(inspect))).flat()
   }
 
   async isCompacted(key: string, revision: number): Promise<boolean> {
@@ -178,6 +201,8 @@ export class GrpcEtcd implements Etcd {
     for (const end of [...this.#watches]) end()
     for (const connection of this.#connections.values()) connection.close()
     this.#connections.clear()
+    for (const metrics of this.#metrics.values()) metrics.disconnect()
+    this.#inspector.close()
   }
 
   /** Watches end too: if the old endpoint is or becomes frozen, a watch on it would just stay silent. */
@@ -187,22 +212,24 @@ export class GrpcEtcd implements Etcd {
   }
 
   /** Moves to the endpoint that answers as etcd's leader, which saves each write a round trip between etcd's nodes. */
-  #moveToLeader({ header, leader }: StatusResponse): void {
-    const leaderId = leader.toString()
+  #moveToLeader({ header, isLeader }: NodeStatus): void {
     const nowMs = performance.now()
-    if (leaderId === '0' || leaderId === header.memberId.toString() || nowMs < this.#nextSearchMs) return
+    if (isLeader !== false || nowMs < this.#nextSearchMs) return
     this.#nextSearchMs = nowMs + SEARCH_EVERY_MS
     for (const endpoint of this.#options.endpoints) {
-      // The current endpoint works, so a failure of another needs no report.
-      if (endpoint !== this.endpoint) this.#useIfLeader(endpoint, leaderId).catch(() => {})
+      // The current endpoint works, and `inspect` reports the failures of the others.
+      if (endpoint !== this.endpoint) this.#useIfLeader(endpoint, header).catch(() => {})
     }
   }
 
-  async #useIfLeader(endpoint: string, leaderId: string): Promise<void> {
+  /** Another etcd has a leader too, and so has a stray node with this cluster's id, but hardly in the same term. */
+  async #useIfLeader(endpoint: string, current: WireHeader): Promise<void> {
     let unused: Connection | undefined = this.#connect(endpoint, { pinned: () => this.#pinned })
     try {
-      const { header, leader } = await unused.call(STATUS, {})
-      if (this.#closed || header.memberId.toString() !== leaderId || leader.toString() !== leaderId) return
+      const metrics = this.#metrics.get(endpoint)!
+      const { header, isLeader } = await readStatus({ endpoint, metrics, call: unused.call.bind(unused) })
+      const isOurs = `${header.clusterId}/${header.term}` === `${current.clusterId}/${current.term}`
+      if (this.#closed || !isLeader || !isOurs) return
       const replaced = this.#connections.get(endpoint)
       this.#connections.set(endpoint, unused)
       unused = replaced
@@ -253,7 +280,7 @@ export class GrpcEtcd implements Etcd {
     try {
       connection = this.#connection(endpoint)
     } catch (error) {
-      throw new EtcdError('denied', `cannot use --etcd-ca, --etcd-cert or --etcd-key: ${(error as Error).message}`)
+      throw unusableFiles(error as Error)
     }
     try {
       const response = await connection.call(method, request)

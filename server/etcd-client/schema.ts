@@ -3,7 +3,9 @@ import protobuf from 'protobufjs'
 
 const { root } = protobuf.parse(`
   syntax = "proto2";
-  message Header { optional uint64 clusterId = 1; optional uint64 memberId = 2; optional int64 revision = 3; }
+  message Header {
+    optional uint64 clusterId = 1; optional uint64 memberId = 2; optional int64 revision = 3; optional uint64 term = 4;
+  }
   message KeyValue { optional string key = 1; optional bytes value = 5; }
   message Compare {
     optional int32 target = 2; optional string key = 3; optional int64 version = 4; optional bytes value = 7;
@@ -31,8 +33,12 @@ const { root } = protobuf.parse(`
   message Empty {}
   message StatusResponse {
     optional Header header = 1; optional int64 fileBytes = 3; optional uint64 leader = 4;
-    optional int64 usedBytes = 9; optional int64 quotaBytes = 12;
+    repeated string errors = 8; optional int64 usedBytes = 9; optional int64 quotaBytes = 12;
   }
+  message Alarm { optional int32 type = 2; }
+  message AlarmResponse { optional Header header = 1; repeated Alarm alarms = 2; }
+  message Member { optional uint64 id = 1; }
+  message MemberListResponse { optional Header header = 1; repeated Member members = 2; }
   message AuthenticateRequest { optional string name = 1; optional string password = 2; }
   message AuthenticateResponse { optional string token = 2; }
 `)
@@ -47,10 +53,14 @@ export interface Int64 {
   toString(radix?: number): string
 }
 
+export const toNumber = (value: Int64): number => Number(value.toString())
+
 export interface WireHeader {
   readonly memberId: Int64
   readonly clusterId: Int64
   readonly revision: Int64
+  /** etcd's own Raft term. */
+  readonly term: Int64
 }
 
 interface WireKeyValue {
@@ -97,9 +107,15 @@ export interface StatusResponse {
   readonly fileBytes: Int64
   readonly usedBytes: Int64
   readonly quotaBytes: Int64
+  /** Alarms appear as `memberID:1 alarm:NOSPACE`. */
+  readonly errors: readonly string[]
 }
 
 export const STATUS = method<StatusResponse>('Maintenance/Status', 'Empty', 'StatusResponse')
+/** An empty request lists the alarms. */
+export const ALARMS = method<{ alarms: { type: number }[] }>('Maintenance/Alarm', 'Empty', 'AlarmResponse')
+export const ALARM_NAMES: Readonly<Record<number, string>> = { 1: 'NOSPACE', 2: 'CORRUPT' }
+export const MEMBERS = method<{ members: { id: Int64 }[] }>('Cluster/MemberList', 'Empty', 'MemberListResponse')
 export const AUTHENTICATE = method<{ token: string }>(
   'Auth/Authenticate',
   'AuthenticateRequest',

@@ -1,4 +1,8 @@
-/** The remedies that the engine's fatal errors name. */
+/** The remedies that the engine's errors name. */
+
+/** When too much of etcd's quota is in use. */
+export const MORE_SPACE_HELP =
+  'compact it (--etcd-compact, or its own auto-compaction), or raise its quota and --etcd-quota-bytes'
 
 /** After etcd has lost data, when all members have exited. */
 export const RESUME_HELP =

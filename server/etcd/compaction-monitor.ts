@@ -4,6 +4,7 @@
  * status call, reads need no `root` role.
  */
 import { EtcdError } from '../ports/index.js'
+import { Condition } from './condition.js'
 import type { EtcdSession } from './session.js'
 
 /** The state of etcd when this member last saw a compaction, or first looked. */
@@ -16,13 +17,18 @@ interface Baseline {
 
 export class CompactionMonitor {
   readonly #session: EtcdSession
+  readonly #overdue: Condition
   #baseline: Baseline | null = null
   #polledMs = 0
   #busy = false
-  #overdue = false
 
   constructor(session: EtcdSession) {
     this.#session = session
+    this.#overdue = new Condition(session.telemetry, {
+      gauge: 'etcd_compaction_overdue',
+      began: 'nothing compacts etcd',
+      ended: 'etcd compacted again',
+    })
   }
 
   /** `usedShare` is null if etcd does not report its size. */
@@ -41,7 +47,7 @@ export class CompactionMonitor {
   }
 
   async #poll(usedShare: number | null): Promise<void> {
-    const { clock, limits, revision, telemetry } = this.#session
+    const { clock, limits, revision } = this.#session
     if (revision === 0) return
     const oldestRevision = await this.#findOldest(this.#baseline?.oldestRevision ?? 1, revision)
     const atMs = clock.monotonicMs()
@@ -51,15 +57,10 @@ export class CompactionMonitor {
     const overdue =
       revisions >= limits.uncompactedRevisionsMin &&
       (ageMs >= limits.uncompactedMsMax || grownShare >= limits.uncompactedShareMax)
-    telemetry.gauge('etcd_compaction_overdue', Number(overdue))
-    if (overdue === this.#overdue) return
-    this.#overdue = overdue
-    if (!overdue) return telemetry.log('info', 'etcd compacted again')
-    telemetry.log('warn', 'nothing compacts etcd', {
-      reason:
-        `etcd keeps ${revisions} revisions, and was not compacted in the last ${Math.round(ageMs / 1_000)} s, so it ` +
-        'will fill up: set its --auto-compaction-retention, or pass --etcd-compact if no other program uses it',
-    })
+    const reason =
+      `etcd keeps ${revisions} revisions, and was not compacted in the last ${Math.round(ageMs / 1_000)} s, so it ` +
+      'will fill up: set its --auto-compaction-retention, or pass --etcd-compact if no other program uses it'
+    this.#overdue.set(overdue ? reason : null)
   }
 
   /** The oldest readable revision from `from` to `to`. One read is enough if it is still `from`. */

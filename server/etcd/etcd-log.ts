@@ -43,7 +43,8 @@ import type { LogRecord } from './records.js'
 import { Registration } from './registration.js'
 import { removeMember } from './remove-member.js'
 import type { EtcdSession } from './session.js'
-import { SpaceMonitor, type SpaceOptions } from './space-monitor.js'
+import type { SpaceOptions } from './space-check.js'
+import { SpaceMonitor } from './space-monitor.js'
 
 export interface EtcdLogOptions extends SpaceOptions {
   /** Closed with the log. */
@@ -162,7 +163,7 @@ export class EtcdLog implements ReplicatedLog {
         problem,
         fileBytes: size?.fileBytes ?? null,
         usedBytes: size?.usedBytes ?? null,
-        quotaBytes,
+        quotaBytes: Math.min(quotaBytes, Number.MAX_SAFE_INTEGER),
       },
     }
   }
@@ -243,7 +244,7 @@ export class EtcdLog implements ReplicatedLog {
       this.#reads.tick()
       this.#history.tick()
       this.#space.tick(this.#activeMs, this.leading)
-      telemetry.gauge('etcd_up', Number(this.#session.problem === null))
+      telemetry.gauge('etcd_up', Number(this.#session.problem === null), this.#session.problem ?? undefined)
       telemetry.gauge('etcd_latency_seconds', this.#session.latency.measuredMs(nowMs) / 1_000)
       const cause = this.#causeToStepDown()
       if (cause !== null) telemetry.log('warn', 'stepping down', { reason: cause })

@@ -7,8 +7,9 @@
  */
 import {
   type DatabaseSize,
+  type EndpointReport,
   type Etcd,
-  type EtcdError,
+  EtcdError,
   ForeignEtcdError,
   type KeyRange,
   type Operation,
@@ -34,6 +35,18 @@ const withoutLast = (result: TransactionResult): TransactionResult => ({
   results: result.results.slice(0, -1),
 })
 
+/** What etcd charges for a put, in addition to its key and value. */
+const PUT_OVERHEAD_BYTES = 256
+
+/** etcd raises NOSPACE if this and the size of its file reach its quota, however many pages of the file are free. */
+function costOf({ success, failure = [] }: Transaction): number {
+  const add = (sum: number, operation: Operation): number =>
+    operation.kind === 'put'
+      ? sum + PUT_OVERHEAD_BYTES + Buffer.byteLength(operation.key) + operation.value.length
+      : sum
+  return Math.max(success.reduce(add, 0), failure.reduce(add, 0))
+}
+
 export interface Guard {
   /** The id of this member's cluster. */
   readonly clusterId: string
@@ -51,6 +64,8 @@ export class GuardedEtcd implements Etcd {
   cluster: Stored<ClusterValue> | null = null
   /** While set, requests fail with it and are not sent. Surveys continue. */
   suspended: EtcdError | null = null
+  /** What etcd's quota leaves beside its largest file. A larger write fails unsent, because it would raise NOSPACE. */
+  room: { readonly bytes: number; readonly file: string } | null = null
   /** The number of accepted answers. */
   answers = 0
 
@@ -94,6 +109,7 @@ export class GuardedEtcd implements Etcd {
   async transact(transaction: Transaction): Promise<TransactionResult> {
     if (this.suspended !== null) throw this.suspended
     if (this.#guard !== null && this.cluster === null) await this.#locate(this.#guard)
+    this.#checkRoom(transaction)
     const newest = this.#revision
     const result = await this.#send(transaction)
     if (this.#etcdClusterId === null) return result
@@ -111,6 +127,20 @@ export class GuardedEtcd implements Etcd {
     if (this.suspended !== null) throw this.suspended
     if (this.#guard !== null && this.cluster === null) await this.#locate(this.#guard)
     return this.#etcd.size().catch(this.#rethrow)
+  }
+
+  /** `key` must be `control/cluster`. A node that lacks its value is foreign. */
+  async inspect(key: string): Promise<readonly EndpointReport[]> {
+    const { cluster } = this
+    return (await this.#etcd.inspect(key)).map((report) => {
+      const { endpoint, error, value } = report
+      if (cluster === null || error !== undefined || sameBytes(value, cluster.stored)) return report
+      return {
+        ...report,
+        size: undefined,
+        error: new ForeignEtcdError(endpoint, `does not hold cluster ${cluster.clusterId}`),
+      }
+    })
   }
 
   /** An error has no cluster id, so a transaction checks the endpoint first. */
@@ -139,6 +169,17 @@ export class GuardedEtcd implements Etcd {
 
   close(): void {
     this.#etcd.close()
+  }
+
+  #checkRoom(transaction: Transaction): void {
+    if (this.room === null) return
+    const bytes = costOf(transaction)
+    if (bytes === 0 || bytes < this.room.bytes) return
+    throw new EtcdError(
+      'full',
+      `a write of ${bytes} bytes would exceed etcd's quota, because ${this.room.file}: compact etcd, and run ` +
+        '"etcdctl defrag --cluster"; Leasehold resumes by itself',
+    )
   }
 
   /** The cluster's keys name the etcd that they belong in, so a copy in another etcd is recognized too. */

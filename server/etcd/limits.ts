@@ -79,6 +79,10 @@ export const ETCD_LIMITS = {
   /** etcd's default quota. */
   quotaBytes: 2_048 * MIB,
   spacePollMs: 1_000,
+  /** An older reading of the size counts as unknown. */
+  sizeAgeMsMax: 5_000,
+  /** How often a member tries a new connection to every endpoint. */
+  endpointCheckMs: 10_000,
   /** From this share of the quota, takes from allowances are rejected, so that they cannot crowd out leases. */
   usageShare: 0.5,
   /** From this share of the quota, writes that need space are rejected. */

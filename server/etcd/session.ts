@@ -63,6 +63,11 @@ export class EtcdSession {
     return this.#failure?.error.message ?? null
   }
 
+  /** Requests fail for another reason than a lack of space. */
+  get down(): boolean {
+    return this.#failure !== null && this.#failure.error.kind !== 'full'
+  }
+
   /** The newest revision that a response has shown. */
   get revision(): number {
     return this.etcd.revision

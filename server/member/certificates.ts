@@ -1,6 +1,7 @@
-/** Loads the TLS credentials of the client, peer and gateway ports, and validates the member's own certificate. */
+/** Loads the TLS credentials of the client, peer and gateway ports, validates them, and tracks their expiry and that of `--etcd-cert`. */
 import type { X509Certificate } from 'node:crypto'
 import { chainsTo, isValidAt } from '@leasehold/protocol'
+import type { EtcdCredentials } from '../etcd-client/index.js'
 import type { Telemetry } from '../ports/index.js'
 import {
   type Authorities,
@@ -13,6 +14,7 @@ import {
   type TlsPaths,
 } from '../tls/index.js'
 import { realClock } from './clock.js'
+import { checkEtcdCredentials } from './etcd-credentials.js'
 
 /** Registers a cleanup function to run at shutdown. */
 export type OnClose = (close: () => Promise<void>) => void
@@ -31,6 +33,7 @@ interface TlsOptions {
   readonly tls?: TlsPaths
   readonly peerTls?: PeerTls
   readonly gateway?: { readonly tls: TlsPaths | undefined }
+  readonly etcd?: EtcdCredentials
   readonly telemetry: Telemetry
 }
 
@@ -38,10 +41,18 @@ interface TlsOptions {
 const PEER_USES = ['server', 'client'] as const
 
 /** Loads the credentials of each port; null for a port without TLS. Throws TlsFileError. */
-export async function loadCredentials({ memberId, tls, peerTls, gateway, telemetry }: TlsOptions, onClose: OnClose) {
+export async function loadCredentials(
+  { memberId, tls, peerTls, gateway, etcd, telemetry }: TlsOptions,
+  onClose: OnClose,
+) {
   const all: Credentials[] = []
-  const gauge = () =>
-    telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ expiryMs }) => expiryMs)) / 1_000)
+  const gauge = (): void => {
+    const { expiryMs, identity, authorities } = all.reduce((first, one) =>
+      one.expiryMs < first.expiryMs ? one : first,
+    )
+    const files = authorities === null ? identity.cert.path : `${identity.cert.path} or ${authorities.file.path}`
+    telemetry.gauge('certificate_end_seconds', expiryMs / 1_000, `it in ${files}`)
+  }
   const read = async (
     paths: TlsPaths | undefined,
     checks: Pick<CredentialsOptions, 'uses' | 'check' | 'sharesAuthorities'>,
@@ -65,7 +76,12 @@ export async function loadCredentials({ memberId, tls, peerTls, gateway, telemet
   }
   const readServer = (paths?: TlsPaths) =>
     read(paths, paths?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] })
-  return { members, clients: await readServer(tls), gateways: await readServer(gateway?.tls) }
+  const ports = { members, clients: await readServer(tls), gateways: await readServer(gateway?.tls) }
+  if (etcd !== undefined) await checkEtcdCredentials(etcd, realClock.wallMs())
+  // The client for etcd reads these files itself. --etcd-ca verifies etcd, and need not have issued this certificate.
+  if (etcd?.certFile !== undefined && etcd.keyFile !== undefined)
+    await read({ cert: etcd.certFile, key: etcd.keyFile }, { uses: ['client'] })
+  return ports
 }
 
 /** Throws TlsFileError if the other members would reject this certificate. */

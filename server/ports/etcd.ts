@@ -47,12 +47,40 @@ export interface WatchListener {
   ended(): void
 }
 
+/** The database of one node of etcd. Optional fields are absent if etcd did not report them. */
 export interface DatabaseSize {
+  /** The node's member id, in hex. */
+  readonly node?: string
+  /** etcd enforces its quota on this. Only a defragmentation reduces it. */
   readonly fileBytes: number
   /** Excludes free pages, which etcd reuses before it grows the file. */
   readonly usedBytes: number
-  /** Reported by etcd 3.6 and later. */
+  /** Infinite if etcd has no quota. */
   readonly quotaBytes?: number
+  /** The alarms of all nodes, such as NOSPACE and CORRUPT. */
+  readonly alarms?: readonly string[]
+}
+
+export interface CertificateExpiry {
+  /** In Unix time. */
+  readonly endMs: number
+  /** Its subject. */
+  readonly title: string
+  /** It is one of this member's trusted CAs, and not a certificate that etcd presents. */
+  readonly isTrustedCa: boolean
+}
+
+/** The outcome of a read over a new connection to one node. */
+export interface EndpointReport {
+  readonly endpoint: string
+  /** Set if the endpoint's name has several IP addresses. */
+  readonly address?: string
+  readonly error?: EtcdError
+  /** The value that was read, if the key exists. */
+  readonly value?: Uint8Array | undefined
+  readonly size?: DatabaseSize | undefined
+  /** Of the certificates that verified the node, the first to expire. */
+  readonly certificate?: CertificateExpiry | undefined
 }
 
 /** A request failed. A write may still have been executed, or may be executed later, whatever the kind. */
@@ -91,8 +119,16 @@ export interface Etcd {
   transact(transaction: Transaction): Promise<TransactionResult>
   /** Watches from `revision` on, and returns a function that cancels. Never calls the listener synchronously. */
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void
-  /** The reply also names etcd's leader, to which later calls may move. */
+  /**
+   * The size of the node in use. Where the quota or the alarms need more requests, only the first call and `inspect`
+   * make them. Later calls may move to etcd's leader.
+   */
   size(): Promise<DatabaseSize>
+  /**
+   * Reads `key` from every address of every endpoint, as a member that had just started would: over a new connection,
+   * and with the credentials that are now in the files. Changes neither etcd nor the endpoint in use. Never rejects.
+   */
+  inspect(key: string): Promise<readonly EndpointReport[]>
   /** Whether a read of `key` at this past revision fails, because a compaction has discarded it. */
   isCompacted(key: string, revision: number): Promise<boolean>
   /** Discards all of etcd's revisions before this one, for every key. Resolves if they are already discarded. */

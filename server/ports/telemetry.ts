@@ -49,7 +49,14 @@ export type GaugeName =
   | 'etcd_file_bytes'
   | 'etcd_used_bytes'
   | 'etcd_quota_bytes'
+  | 'etcd_file_ratio'
+  | 'etcd_size_unknown'
+  | 'etcd_alarms'
   | 'etcd_compaction_overdue'
+  | 'etcd_compaction_denied'
+  | 'etcd_endpoints'
+  | 'etcd_endpoints_failing'
+  | 'etcd_certificate_end_seconds'
 
 /** The stages that a batch passes through. */
 export type Stage = 'intake' | 'queue' | 'apply' | 'reply'
@@ -83,7 +90,8 @@ export interface Telemetry {
   connectionRejected(reason: ConnectionRejection): void
   /** Records the duration of a stage, once per batch. */
   stage(stage: Stage, seconds: number): void
-  gauge(name: GaugeName, value: number): void
+  /** Null removes the series. `reason` explains the value, for the problem that the status derives from it. */
+  gauge(name: GaugeName, value: number | null, reason?: string): void
   /** Records a flush: its duration and the number of commands it made durable. */
   flush(seconds: number, commands: number): void
 }

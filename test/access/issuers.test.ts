@@ -44,7 +44,7 @@ async function start(t: Test, ...all: IssuerOptions[]) {
   }
   const telemetry = new RecordingTelemetry()
   const failing: number[] = []
-  telemetry.gauge = (_name, value) => void failing.push(value)
+  telemetry.gauge = (_name, value) => void failing.push(value!)
   const issuers = await Issuers.start(all, clock, telemetry)
   t.teardown(() => issuers.close())
   await issuers.refresh()

@@ -1,7 +1,7 @@
 /** The overview's sentences about the cluster's health, and its labels for events. */
 import { describeEvent } from '@leasehold/console/views/history/describe-event.js'
 import { type Activity, type Cluster, LAG_MAX, type Member } from '@leasehold/console/views/overview/cluster.js'
-import { findingsOf } from '@leasehold/console/views/overview/health.js'
+import { describeSpace, findingsOf } from '@leasehold/console/views/overview/health.js'
 import t from '#tap'
 
 const APPLIED = 500_000
@@ -78,6 +78,14 @@ const CASES: Record<string, readonly [Cluster, RegExp]> = {
 
 t.test('each state of the cluster gets its sentences', async (t) => {
   for (const [name, [cluster, expected]] of Object.entries(CASES)) t.match(textOf(cluster), expected, name)
+})
+
+t.test("etcd's problem is shown once, and its space only if it is known", async (t) => {
+  const cluster = clusterOf([{}], { etcd: { ...ETCD, problem: 'the size is unknown' } })
+  const problem = { severity: 'critical', code: 'ETCD_SIZE_UNKNOWN', detail: 'On n1, the size is unknown.' } as const
+  t.equal(textOf(cluster, { ...IDLE, problems: [problem] }), 'bad: On n1, the size is unknown. ')
+  const sizes = [ETCD, { ...ETCD, usedBytes: null }, { ...ETCD, quotaBytes: Number.MAX_SAFE_INTEGER }]
+  t.same(sizes.map(describeSpace), ['50% of its quota', 'size unknown', 'no quota'])
 })
 
 t.test('the problems that members report are included, worst first', async (t) => {

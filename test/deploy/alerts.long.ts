@@ -42,6 +42,29 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
     ['leasehold_etcd_used_bytes', 61, 59],
     ['leasehold_etcd_quota_bytes', 100, 100],
   ],
+  EtcdSizeUnknown: [['leasehold_etcd_size_unknown', 1, '0x33 1x9']],
+  EtcdAlarm: [['leasehold_etcd_alarms', 1, 0]],
+  EtcdFileNearlyFull: [['leasehold_etcd_file_ratio', 0.96, 0.94]],
+  EtcdFileLarge: [['leasehold_etcd_file_ratio', 0.81, 0.79]],
+  // In the quiet cluster, n1 can still use one endpoint, and n2 is covered by EtcdDown.
+  EtcdCannotReconnect: [
+    ['leasehold_etcd_endpoints', 3, 3],
+    ['leasehold_etcd_endpoints_failing', 3, 2],
+    ['leasehold_etcd_up', 1, 1],
+    ['leasehold_etcd_endpoints{instance="n2"}', 3, 3],
+    ['leasehold_etcd_endpoints_failing{instance="n2"}', 0, 3],
+    ['leasehold_etcd_up{instance="n2"}', 1, 0],
+  ],
+  // In the quiet cluster, one node of etcd has just been restarted, and n2 has lost them all.
+  EtcdEndpointFailing: [
+    ['leasehold_etcd_endpoints', 3, 3],
+    ['leasehold_etcd_endpoints_failing', 1, '0x33 1x9'],
+    ['leasehold_etcd_endpoints{instance="n2"}', 3, 3],
+    ['leasehold_etcd_endpoints_failing{instance="n2"}', 0, 3],
+  ],
+  EtcdCertificateExpiresToday: [['leasehold_etcd_certificate_end_seconds', 23 * HOUR, 25 * HOUR]],
+  EtcdCertificateExpiresSoon: [['leasehold_etcd_certificate_end_seconds', 167 * HOUR, 169 * HOUR]],
+  EtcdCompactionDenied: [['leasehold_etcd_compaction_denied', 1, 0]],
   EtcdNotCompacted: [['leasehold_etcd_compaction_overdue', 1, 0]],
   Overloaded: [
     RECEIVED,

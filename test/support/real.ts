@@ -67,6 +67,8 @@ export class RecordingTelemetry implements Telemetry {
   /** Number of requests received. */
   receivedCount = 0
   readonly gauges = new Map<string, number>()
+  /** By gauge. */
+  readonly reasons = new Map<string, string | undefined>()
   readonly stages: string[] = []
 
   log(level: string, event: string, fields: Readonly<Record<string, unknown>> = {}): void {
@@ -87,8 +89,10 @@ export class RecordingTelemetry implements Telemetry {
   stage(stage: string): void {
     this.stages.push(stage)
   }
-  gauge(name: string, value: number): void {
-    this.gauges.set(name, value)
+  gauge(name: string, value: number | null, reason?: string): void {
+    if (value === null) this.gauges.delete(name)
+    else this.gauges.set(name, value)
+    this.reasons.set(name, reason)
   }
   flush(): void {}
 }

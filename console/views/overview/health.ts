@@ -20,13 +20,20 @@ export interface Finding {
 /** Everything that is wrong, worst first, or that all is well. Without `activity`, it never claims that all is well. */
 export function findingsOf(cluster: Cluster, activity: Activity | undefined): Finding[] {
   const findings = [
-    ...availability(cluster),
+    ...availability(cluster, activity),
     ...replication(cluster),
     ...formats(cluster),
     ...(activity === undefined ? [] : reported(cluster, activity)),
   ]
   if (activity !== undefined && findings.every(({ tone }) => tone === 'info')) findings.push(allIsWell(cluster))
   return findings.sort((a, b) => SEVERITY.indexOf(a.tone) - SEVERITY.indexOf(b.tone))
+}
+
+/** How full etcd is, in a few words. */
+export function describeSpace({ usedBytes, quotaBytes }: NonNullable<Cluster['etcd']>): string {
+  if (usedBytes === null) return 'size unknown'
+  if (quotaBytes === Number.MAX_SAFE_INTEGER) return 'no quota'
+  return `${Math.floor((100 * usedBytes) / quotaBytes)}% of its quota`
 }
 
 const names = (members: readonly Member[]): string => LIST.format(members.map(({ id }) => id))
@@ -39,7 +46,7 @@ function allIsWell({ leader, members }: Cluster): Finding {
   return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} are reachable.` }
 }
 
-function* availability({ leader, members, etcd }: Cluster): Iterable<Finding> {
+function* availability({ leader, members, etcd }: Cluster, activity: Activity | undefined): Iterable<Finding> {
   const unreachable = members.filter(({ reached }) => reached === false)
   const unknown = members.filter(({ reached }) => reached === null)
   const voters = members.filter(({ voter }) => voter)
@@ -55,7 +62,9 @@ function* availability({ leader, members, etcd }: Cluster): Iterable<Finding> {
     const effect = 'Leases cannot be granted or renewed.'
     yield { tone: 'bad', summary: 'There is no leader.', advice: etcd?.problem ? effect : `${effect} ${cause}` }
   }
-  if (etcd?.problem) yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(etcd.problem) }
+  const problem = etcd?.problem
+  if (problem && !activity?.problems.some(({ code, detail }) => code.startsWith('ETCD_') && detail.includes(problem)))
+    yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(problem) }
   const atRisk = votes && leader !== null && live === quorum
   if (unreachable.length > 0) {
     const advice = atRisk ? 'One more failure loses the quorum.' : 'Check the process and the network between members.'

@@ -11,7 +11,7 @@ import { Notice } from '../../ui/notice.js'
 import { startingAt } from '../history/filters.js'
 import { ThrottledQuotas } from '../quotas/throttled.js'
 import type { Activity, Cluster } from './cluster.js'
-import { type Finding, findingsOf } from './health.js'
+import { describeSpace, type Finding, findingsOf } from './health.js'
 import { Members } from './members.js'
 import { Permissions } from './permissions.js'
 import { RecentEvents } from './recent-events.js'
@@ -72,7 +72,6 @@ function Findings({ findings }: { findings: readonly Finding[] }): JSX.Element {
 
 function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
   const { leader, members, etcd, version, format, leases, waiters, backup } = cluster
-  const space = etcd?.usedBytes ? `${Math.floor((100 * etcd.usedBytes) / etcd.quotaBytes)}% of its quota` : undefined
   const size = members.length === 1 ? 'single server' : `${members.length} members`
   const takenAtMs = backup?.takenAtMs ?? null
   return (
@@ -80,7 +79,7 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
       <Stat label="Leader" note={<Tenure cluster={cluster} />}>
         <span class="member-name">{leader ?? 'None'}</span>
       </Stat>
-      <Stat label="Engine" note={space ?? size}>
+      <Stat label="Engine" note={etcd === undefined ? size : describeSpace(etcd)}>
         {etcd === undefined ? 'Raft' : 'etcd'}
       </Stat>
       <Stat label="Version" note={`data format ${format}`}>

@@ -1,23 +1,27 @@
-/** `leasehold status`: shows a server's readiness and its view of the cluster. */
+/** `leasehold status`: shows a server's readiness, its view of the cluster, and every member's problems. */
 
 import { BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
 import type { EtcdStatus } from '../../log/index.js'
+import type { Body } from '../api/bodies.js'
+import type { HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
-import { command, EXIT } from '../framework/command.js'
-import { formatDuration, formatPairs, formatTimeAndAge, jsonLine } from '../io/output.js'
+import { CliError, command, EXIT } from '../framework/command.js'
+import { formatDuration, formatPairs, formatTimeAndAge, printable } from '../io/output.js'
 import { type ClusterBody, membersTable } from './cluster.js'
+
+type Problems = Body<'Activity'>['problems']
 
 export const status = command({
   name: 'status',
-  summary: "show the server's readiness, leader, term, engine and members",
+  summary: "show the server's readiness, leader, engine, members and problems",
   operands: [],
   flags: clientFlags,
   notes: ['Exits 3 if the server is unreachable or not ready.'],
   async run({ settings, io }) {
     const http = connect(settings, io)
     const ready = await http.request({ method: 'GET', path: '/readyz', expect: [503] })
-    const response = await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
-    const { body } = response
+    const { body } = await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
+    const problems = await readProblems(http)
     const summary = [
       ['ready', ready.status === 200 ? 'yes' : 'no'],
       ['cluster', body.displayName ? `${body.displayName} (${body.clusterId})` : body.clusterId],
@@ -29,12 +33,30 @@ export const status = command({
       ['format', formatSummary(body)],
       ['last backup', backupSummary(body)],
       ['engine', body.engine ?? 'raft'],
-      ...(body.etcd === undefined ? [] : etcdSummary(body.etcd)),
+      ...(body.etcd === undefined ? [] : etcdSummary(body.etcd, problems)),
     ] as const
-    io.out(settings.json ? jsonLine(response) : `${formatPairs(summary, io.color)}\n${membersTable(body, io.color)}`)
+    if (settings.json) io.out(`${JSON.stringify({ ...body, problems })}\n`)
+    else io.out(`${formatPairs(summary, io.color)}\n${membersTable(body, io.color)}${formatProblems(problems)}`)
     return ready.status === 200 ? EXIT.ok : EXIT.unavailable
   },
 })
+
+/** The rest of the status is worth showing without them. Old versions lack the route, and have none to report. */
+async function readProblems(http: HttpClient): Promise<Problems> {
+  try {
+    const query = { method: 'GET', path: '/v1/cluster/activity', expect: [404] } as const
+    return (await http.request<Partial<Body<'Activity'>>>(query)).body.problems ?? []
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    const detail = `The members' problems could not be read: ${error.message}.`
+    return [{ severity: 'warning', code: 'PROBLEMS_UNKNOWN', detail }]
+  }
+}
+
+function formatProblems(problems: Problems): string {
+  const lines = problems.map(({ severity, code, detail }) => `${printable(`${severity}: ${detail} (${code})`)}\n`)
+  return lines.length === 0 ? '' : `\n${lines.join('')}`
+}
 
 function formatSummary({ format, members }: ClusterBody): string {
   const holders = members.filter((member) => member.holdsFormat && member.format! <= format)
@@ -54,15 +76,19 @@ function backupSummary({ backup }: ClusterBody): string {
 
 const mib = (bytes: number): string => `${Math.round(bytes / 1_048_576)} MiB`
 
-function etcdSummary({ endpoint, prefix, problem, usedBytes, quotaBytes }: EtcdStatus): (readonly [string, string])[] {
-  const space =
-    usedBytes === null
-      ? 'unknown'
-      : `${mib(usedBytes)} of ${mib(quotaBytes)} (${Math.floor((100 * usedBytes) / quotaBytes)}%)`
+function spaceSummary({ usedBytes, fileBytes, quotaBytes }: EtcdStatus): string {
+  if (usedBytes === null || fileBytes === null) return 'unknown'
+  const share = Math.floor((100 * usedBytes) / quotaBytes)
+  const quota = quotaBytes === Number.MAX_SAFE_INTEGER ? '(no quota)' : `of ${mib(quotaBytes)} (${share}%)`
+  return `${mib(usedBytes)} ${quota}, in a file of ${mib(fileBytes)}`
+}
+
+function etcdSummary(etcd: EtcdStatus, problems: Problems): (readonly [string, string])[] {
+  const { endpoint, prefix, problem } = etcd
   return [
     ['etcd endpoint', endpoint],
     ['etcd prefix', prefix],
-    ['etcd space', space],
-    ['etcd problem', problem ?? 'none'],
+    ['etcd space', spaceSummary(etcd)],
+    ['etcd problem', problem ?? (problems.some(({ code }) => code.startsWith('ETCD_')) ? 'see below' : 'none')],
   ]
 }

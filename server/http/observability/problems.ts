@@ -6,7 +6,9 @@ import type { Body } from '../schemas/bodies.js'
 export type Problem = Body<'Activity'>['problems'][number]
 
 /** Returns 0 for a gauge that was never set. */
-type Gauges = (name: GaugeName) => number
+export type Gauges = (name: GaugeName) => number
+/** Returns the reason that a gauge was set with, if any. */
+export type Reasons = (name: GaugeName) => string | undefined
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -18,17 +20,22 @@ const BACKUP_AGE_MS_MAX = 26 * HOUR_MS
 const FROZEN_POOLS_NAMED_MAX = 5
 
 /** `unready` is the reason that the member is not ready, or null. */
-export function memberProblems(member: string, unready: string | null, gauge: Gauges, wallMs: number): Problem[] {
+export function memberProblems(
+  member: string,
+  unready: string | null,
+  gauge: Gauges,
+  wallMs: number,
+  reason: Reasons = () => undefined,
+): Problem[] {
   const problems: Problem[] = []
   const add = (severity: Problem['severity'], code: string, detail: string): void =>
     void problems.push({ severity, code, detail, member })
   if (unready !== null) add('critical', 'NOT_READY', `${member} is not ready: ${unready}.`)
   if (gauge('disk_low') > 0) add('critical', 'DISK_LOW', `The disk of ${member} is nearly full. Free some space.`)
-  const leftMs = gauge('certificate_end_seconds') * 1_000 - wallMs
-  if (gauge('certificate_end_seconds') > 0 && leftMs < CERTIFICATE_MS.warning) {
-    const when = leftMs > 0 ? `expires in ${roughDuration(leftMs)}` : 'has expired'
-    const severity = leftMs < CERTIFICATE_MS.critical ? 'critical' : 'warning'
-    add(severity, 'CERTIFICATE_EXPIRING', `A certificate of ${member} ${when}. Replace its file; no restart is needed.`)
+  const expiry = describeExpiry(gauge('certificate_end_seconds'), wallMs)
+  if (expiry !== null) {
+    const advice = `Replace ${reason('certificate_end_seconds') ?? 'its file'}; no restart is needed.`
+    add(expiry.severity, 'CERTIFICATE_EXPIRING', `A certificate of ${member} ${expiry.when}. ${advice}`)
   }
   const offsetS = Math.abs(gauge('clock_offset_seconds'))
   if (offsetS > CLOCK_OFFSET_S_MAX)
@@ -38,6 +45,25 @@ export function memberProblems(member: string, unready: string | null, gauge: Ga
   if (gauge('history_age_ignored') > 0)
     add('warning', 'AUDIT_AGE_IGNORED', `${member} does not trim the history by age. Add a unit to its --audit-age.`)
   return problems
+}
+
+/** Null unless a certificate that ends at this Unix time is about to expire. 0 stands for no certificate. */
+export function describeExpiry(
+  endSeconds: number,
+  wallMs: number,
+): { severity: Problem['severity']; when: string } | null {
+  const leftMs = endSeconds * 1_000 - wallMs
+  if (endSeconds === 0 || leftMs >= CERTIFICATE_MS.warning) return null
+  const when = leftMs > 0 ? `expires in ${roughDuration(leftMs)}` : 'has expired'
+  return { severity: leftMs < CERTIFICATE_MS.critical ? 'critical' : 'warning', when }
+}
+
+/** Critical problems first. Of those that several members report about the whole cluster, keeps the first per code. */
+export function mergeProblems(problems: readonly Problem[]): Problem[] {
+  const sorted = problems.toSorted((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'))
+  return sorted.filter(
+    (problem) => problem.member !== undefined || problem === sorted.find(({ code }) => code === problem.code),
+  )
 }
 
 /** `backupAgeMs` is null if no backup was ever recorded. */

@@ -23,6 +23,8 @@ export interface MetricsSource {
   text(cluster?: ClusterMetrics): Promise<string>
   /** The value that a gauge was last set to, if any. */
   gaugeValue(name: GaugeName): number | undefined
+  /** The reason that was given with that value, if any. */
+  gaugeReason(name: GaugeName): string | undefined
 }
 
 const STAGE_SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
@@ -50,9 +52,18 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   leading: '1 if this member is the leader, otherwise 0',
   etcd_up: "1 if this member's requests to etcd succeed, otherwise 0",
   etcd_latency_seconds: "Longest time that etcd took to answer one of this member's recent requests",
-  etcd_file_bytes: "Size of etcd's database file",
-  etcd_used_bytes: "Part of etcd's database file that is in use",
-  etcd_quota_bytes: "etcd's quota, as it reports it or as --etcd-quota-bytes gives it",
+  etcd_file_bytes: "Size of etcd's database file; absent while it is unknown",
+  etcd_used_bytes: "Part of etcd's database file that is in use; absent while it is unknown",
+  etcd_quota_bytes: "etcd's quota, as it reports it or as --etcd-quota-bytes gives it; +Inf if it has none",
+  etcd_file_ratio: "Largest ratio of any etcd node's file to its quota; at 1, etcd rejects writes",
+  etcd_size_unknown: '1 if etcd serves requests, but this member has not learned its size for 5 seconds',
+  etcd_alarms: 'Kinds of alarms that etcd has raised, such as NOSPACE and CORRUPT',
+  etcd_compaction_denied: "1 if etcd denied this member's last compaction; only with --etcd-compact",
+  etcd_endpoints: 'Endpoints in --etcd; each address of a name counts',
+  etcd_endpoints_failing:
+    'Those that failed a read over a new connection, with the current certificate and password files',
+  etcd_certificate_end_seconds:
+    "Earliest expiry among etcd's server certificates and the CAs that verify them, in Unix time",
   etcd_compaction_overdue: '1 if nothing has compacted etcd for 3 hours, or while it grew by 25% of its quota',
   voters: 'Voting members in the cluster configuration; only on Raft',
   voters_live: 'Voting members that this member is in contact with, including itself; only on Raft',
@@ -104,7 +115,14 @@ const OPTIONAL_GAUGES: readonly GaugeName[] = [
   'etcd_file_bytes',
   'etcd_used_bytes',
   'etcd_quota_bytes',
+  'etcd_file_ratio',
+  'etcd_size_unknown',
+  'etcd_alarms',
   'etcd_compaction_overdue',
+  'etcd_compaction_denied',
+  'etcd_endpoints',
+  'etcd_endpoints_failing',
+  'etcd_certificate_end_seconds',
   'voters',
   'voters_live',
 ]
@@ -123,7 +141,8 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #flushCommands = new Histogram(FLUSH_COMMANDS)
   readonly #setCluster: (cluster: ClusterMetrics) => void
   readonly #gauges = new Map<string, Gauge>()
-  readonly #gaugeValues = new Map<GaugeName, number>()
+  readonly #gaugeValues = new Map<GaugeName, number | undefined>()
+  readonly #gaugeReasons = new Map<GaugeName, string | undefined>()
   readonly #beforeReading: (() => void)[] = []
 
   constructor(logger: Logger) {
@@ -234,9 +253,15 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     this.#stages.get(stage)!.observe(seconds)
   }
 
-  gauge(name: GaugeName, value: number): void {
-    this.#gauges.get(name)?.set(value)
-    this.#gaugeValues.set(name, value)
+  gauge(name: GaugeName, value: number | null, reason?: string): void {
+    if (value === null) this.#gauges.get(name)?.remove()
+    else this.#gauges.get(name)?.set(value)
+    this.#gaugeValues.set(name, value ?? undefined)
+    this.#gaugeReasons.set(name, reason)
+  }
+
+  gaugeReason(name: GaugeName): string | undefined {
+    return this.#gaugeReasons.get(name)
   }
 
   gaugeValue(name: GaugeName): number | undefined {

@@ -6,10 +6,12 @@ import { LIMITS } from '@leasehold/protocol'
 import { ACTIVITY, type ActivityQuery, type ActivityReport, type ActivitySeries, toSeries } from '../../intake/index.js'
 import type { GaugeName } from '../../ports/index.js'
 import type { App, Context } from '../context.js'
+import { etcdProblems } from '../observability/etcd-problems.js'
 import {
   clusterProblems,
   frozenPoolProblems,
   memberProblems,
+  mergeProblems,
   nameProblems,
   type Problem,
 } from '../observability/problems.js'
@@ -88,7 +90,7 @@ async function collect(context: Context, askPeers: AskPeers, window: ActivityWin
     endAt: new Date(window.endMs).toISOString(),
     series: toSeries((kind) => own.series[kind].map((_, at) => total(all.map(({ series }) => series[kind][at]!)))),
     problems: [
-      ...all.flatMap(({ problems }) => problems),
+      ...mergeProblems(all.flatMap(({ problems }) => problems)),
       ...clusterProblems(gaugesOf(context), backupAgeMs),
       ...nameProblems(all),
     ],
@@ -104,7 +106,15 @@ function memberActivity(context: Context, window: ActivityWindow): MemberActivit
   const skewMs = Math.round((wallMs - nowMs) / ACTIVITY.stepMs) * ACTIVITY.stepMs
   activity.flush(wallMs)
   const unready = checkReadiness(context, true)?.detail ?? null
-  const problems = memberProblems(member, unready, gaugesOf(context), wallMs)
+  const gauge = gaugesOf(context)
+  const reason = (name: GaugeName): string | undefined => context.metrics?.gaugeReason(name)
+  const problems = [
+    ...memberProblems(member, unready, gauge, wallMs, reason),
+    // The reason for not being ready may already quote the failure.
+    ...etcdProblems(member, gauge, reason, wallMs).filter(
+      ({ code }) => code !== 'ETCD_DOWN' || !unready?.includes(reason('etcd_up')!),
+    ),
+  ]
   const series = activity.series(endMs + skewMs)
   const quotas = window.quotas && reportQuotas(context, window, window.quotas)
   return { member, displayName: context.displayName, series, problems, ...(quotas && { quotas }) }

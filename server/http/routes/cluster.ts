@@ -195,7 +195,9 @@ function clusterBody(context: Context) {
   const { clusterId, leader, term, commitIndex, clusterMs, format, leases, waiters, etcd } = context.replica.status
   const { version, displayName } = context
   const members = membersBody(context)
-  const engine = etcd === undefined ? ({ engine: 'raft' } as const) : ({ engine: 'etcd', etcd } as const)
+  const problem = etcd?.problem ?? context.metrics?.gaugeReason('etcd_size_unknown') ?? null
+  const engine =
+    etcd === undefined ? ({ engine: 'raft' } as const) : ({ engine: 'etcd', etcd: { ...etcd, problem } } as const)
   const data = { format, election: currentElection(context), backup: lastBackup(context), ...engine }
   return { clusterId, displayName, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
 }

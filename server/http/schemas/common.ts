@@ -246,10 +246,12 @@ const Etcd = Type.Object(
   {
     prefix: Type.String({ description: 'Key prefix of the cluster' }),
     endpoint: Type.String({ description: 'URL of the etcd node in use' }),
-    problem: Nullable(Type.String({ description: 'Why etcd is unavailable or short of space; null if it is healthy' })),
-    fileBytes: Nullable(Count("Size of etcd's database file; null until it is known")),
-    usedBytes: Nullable(Count('Part of that file that is in use; null until it is known')),
-    quotaBytes: Count("etcd's quota, as it reports it or as --etcd-quota-bytes gives it"),
+    problem: Nullable(
+      Type.String({ description: 'Why etcd is unavailable, short of space or of unknown size; otherwise null' }),
+    ),
+    fileBytes: Nullable(Count("Size of etcd's database file; null while it is unknown")),
+    usedBytes: Nullable(Count('Part of that file that is in use; null while it is unknown')),
+    quotaBytes: Count("etcd's quota, as it reports it or as --etcd-quota-bytes gives it; 2^53 - 1 if it has none"),
   },
   { description: "The responding member's view of etcd; present only if the engine is etcd" },
 )

@@ -51,6 +51,10 @@ export class EtcdModel {
   quotaBytes: number
   /** The space alarm. It rejects every transaction with a put, until it is cleared. */
   alarm = false
+  /** Whether a reading of the size includes the quota. */
+  reportsQuota = false
+  /** The calls that this etcd reserves for its root role. For the size, that stands for `/metrics` failing too. */
+  readonly rootOnly = new Set<'size' | 'compact'>()
   /** Applies to all clients, unless a client overrides a field. */
   faults: EtcdFaults = { ...NO_FAULTS }
   /** Called for each transaction that changes something. `client` is null for a direct call. */
@@ -84,7 +88,8 @@ export class EtcdModel {
     return { clusterId: this.clusterId, revision: this.revision }
   }
   get size(): DatabaseSize {
-    return this.#store.size
+    const alarms = this.alarm ? ['NOSPACE'] : []
+    return { ...this.#store.size, alarms, ...(this.reportsQuota && { quotaBytes: this.quotaBytes }) }
   }
 
   /** A lost quorum. Requests that arrive meanwhile are not executed. */

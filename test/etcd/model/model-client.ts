@@ -1,6 +1,7 @@
 /** One process's connection to the etcd model: the `Etcd` port, with latency and faults. */
 import {
   type DatabaseSize,
+  type EndpointReport,
   type Etcd,
   EtcdError,
   ForeignEtcdError,
@@ -33,6 +34,11 @@ const FATES = ['lostRequest', 'lostReply', 'lateExecution', 'duplicateExecution'
 const DEADLINE_MS = 5_000
 
 const urlOf = (number: number): string => `http://etcd-${number}.invalid:2379`
+
+function permitted(node: EtcdModel, call: 'size' | 'compact'): EtcdModel {
+  if (node.rootOnly.has(call)) throw new EtcdError('denied', `etcd allows ${call} only for the root role`)
+  return node
+}
 
 interface Watch {
   readonly node: EtcdModel
@@ -84,7 +90,20 @@ export class ModelClient implements Etcd {
   }
 
   size(): Promise<DatabaseSize> {
-    return this.#callCurrent((node) => node.size)
+    return this.#callCurrent((node) => permitted(node, 'size').size)
+  }
+
+  /** Takes no time and draws no random numbers, so that seeds keep their meaning. */
+  inspect(key: string): Promise<EndpointReport[]> {
+    const reports = this.#nodes.map((node, number): EndpointReport => {
+      const endpoint = urlOf(number)
+      if ((this.#outage ?? node.outage) !== null)
+        return { endpoint, error: new EtcdError('unavailable', `etcd at ${endpoint} is unavailable`) }
+      if (this.#isForeign(node))
+        return { endpoint, error: new ForeignEtcdError(endpoint, `has the cluster id ${node.clusterId}`) }
+      return { endpoint, value: node.get({ key })[0]?.value, size: node.rootOnly.has('size') ? undefined : node.size }
+    })
+    return Promise.resolve(reports)
   }
 
   isCompacted(_key: string, revision: number): Promise<boolean> {
@@ -92,7 +111,7 @@ export class ModelClient implements Etcd {
   }
 
   compact(revision: number): Promise<void> {
-    return this.#callCurrent((node) => node.compact(revision))
+    return this.#callCurrent((node) => permitted(node, 'compact').compact(revision))
   }
 
   async survey(transaction: Transaction, _: number, onAnswer: (answer: SurveyAnswer) => void): Promise<void> {

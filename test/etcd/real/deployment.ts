@@ -97,7 +97,7 @@ export class Deployment extends ProcessCluster {
   #lastToken = 0
   #grants = 0
 
-  constructor(t: Test, { endpoints }: EtcdCluster, ...flags: string[]) {
+  constructor(t: Test, { endpoints }: Pick<EtcdCluster, 'endpoints'>, ...flags: string[]) {
     super(t, { etcd: endpoints, flags })
     this.#t = t
   }

@@ -15,7 +15,7 @@ class Watcher {
   constructor() {
     const telemetry: Telemetry = {
       ...silent,
-      gauge: (_, value) => void this.gauges.push(value),
+      gauge: (_, value) => void this.gauges.push(value!),
       log: (_, event, fields) => void this.warnings.push([event, fields]),
     }
     this.monitor = new ClockRateMonitor(telemetry)

@@ -38,6 +38,39 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: etcd uses {{ $value | humanizePercentage }} of its quota; at 70%, acquires are rejected"
           runbook: docs/operations/runbook.md#etcd-nearly-full
+      - alert: LeaseholdEtcdSizeUnknown
+        expr: leasehold_etcd_size_unknown == 1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot learn the size of etcd, so its space limits are not updated"
+          runbook: docs/operations/runbook.md#etcd-size-unknown
+      - alert: LeaseholdEtcdAlarm
+        expr: max by (job) (leasehold_etcd_alarms) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: etcd has raised an alarm, and rejects writes"
+          runbook: docs/operations/runbook.md#etcd-alarm
+      - alert: LeaseholdEtcdFileNearlyFull
+        expr: max by (job) (leasehold_etcd_file_ratio) > 0.95
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: the file of an etcd node is at {{ $value | humanizePercentage }} of its quota; at 100%, writes stop"
+          runbook: docs/operations/runbook.md#etcd-file-nearly-full
+      - alert: LeaseholdEtcdCannotReconnect
+        expr: leasehold_etcd_endpoints_failing == leasehold_etcd_endpoints and leasehold_etcd_up == 1
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} will lose etcd when it has to reconnect or log in"
+          runbook: docs/operations/runbook.md#etcd-cannot-reconnect
+      - alert: LeaseholdEtcdCertificateExpiresToday
+        expr: leasehold_etcd_certificate_end_seconds - time() < 24 * 3600
+        labels: { severity: page }
+        annotations:
+          summary: "A certificate that {{ $labels.instance }} needs to verify etcd expires in {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#etcd-certificate-expires-today
       - alert: LeaseholdEtcdNotCompacted
         expr: max by (job) (leasehold_etcd_compaction_overdue) == 1
         for: 1m
@@ -159,6 +192,33 @@ groups:
         annotations:
           summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/operations/runbook.md#certificate-expiring
+      - alert: LeaseholdEtcdCertificateExpiresSoon
+        expr: leasehold_etcd_certificate_end_seconds - time() < 7 * 24 * 3600
+        labels: { severity: ticket }
+        annotations:
+          summary: "A certificate that {{ $labels.instance }} needs to verify etcd expires in {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#etcd-certificate-expiring
+      - alert: LeaseholdEtcdEndpointFailing
+        expr: 0 < leasehold_etcd_endpoints_failing < leasehold_etcd_endpoints
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use {{ $value }} of its etcd endpoints"
+          runbook: docs/operations/runbook.md#etcd-endpoint-failing
+      - alert: LeaseholdEtcdFileLarge
+        expr: max by (job) (leasehold_etcd_file_ratio) > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the file of an etcd node is at {{ $value | humanizePercentage }} of its quota, and needs a defragmentation"
+          runbook: docs/operations/runbook.md#etcd-file-large
+      - alert: LeaseholdEtcdCompactionDenied
+        expr: max by (job) (leasehold_etcd_compaction_denied) == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: etcd denies the compactions of --etcd-compact"
+          runbook: docs/operations/runbook.md#etcd-compaction-denied
       - alert: LeaseholdEventLoopStalled
         expr: leasehold_loop_stall_seconds > 0.5
         for: 1m
