@@ -29,7 +29,7 @@ import { createServices } from '../services/index.js'
 import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
 import { CertificateNotices, TlsClientPort } from '../tls/index.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
-import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
+import { type AuthOptions, awaitedInitializer, loadAuthConfig, watchIssuerKeys, withIssuerKeys } from './auth-config.js'
 import { isEmpty } from './bootstrap.js'
 import { identifiesMembers, loadCredentials, type OnClose, type PeerTls } from './certificates.js'
 import { realClock } from './clock.js'
@@ -205,7 +205,8 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   registerProcessMetrics(telemetry, onClose)
   // Start only after everything is loaded: a long event-loop stall would drop the peer links.
   await engine.start(replica)
-  if (peerListener !== null) answerActivityQueries(peerListener, replica, http.activity)
+  if (peerListener !== null) answerActivityQueries(peerListener, replica, withIssuerKeys(auth, http.activity))
+  watchIssuerKeys(auth, replica, peerListener)
   await services.load()
   const stopBootstrapKey = bootstrapKey && installBootstrapKey(bootstrapKey, replica, realClock, telemetry)
   onClose(async () => stopBootstrapKey?.())

@@ -107,48 +107,58 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   await t.resolves(lease.renew())
 })
 
-t.test('a server is ready only with keys: stored ones count, but not after a restore or before format 5', async (t) => {
-  const mock = await MockIssuer.start(t)
-  const [issuers, token] = [[mock.options()], await mock.token()]
-  const [held, current] = [
-    await AccessFixture.withAuth(t, { issuers, holdFormat: 4 }),
-    await AccessFixture.withAuth(t, { issuers }),
-  ]
-  const statuses = async (fixture: AccessFixture) => [
-    (await fixture.request(null, 'GET /readyz')).status,
-    (await fixture.request(token, 'GET /v1/access/whoami')).status,
-  ]
-  /** Outlasts a sync: timers fire in order, and a later write commits after the sync's. */
-  const synced = async (fixture: AccessFixture) => {
-    await sleep(ACCESS_LIMITS.keySetSyncMs + 100)
-    await fixture.allow('nobody', 'lease:read')
-  }
-  for (const fixture of [held, current]) await eventually(async () => (await statuses(fixture))[0] === 200)
-  await keySetsStored(current.url, current.admin, 1)
-  const backup = join(current.folder, 'backup')
-  t.equal((await current.cli(`backup ${backup}`)).code, 0)
+t.test(
+  'in an outage, a server uses stored keys, is ready if there are none, and is not if its URL changed',
+  async (t) => {
+    const mock = await MockIssuer.start(t)
+    const [issuers, token] = [[mock.options()], await mock.token()]
+    const [held, current] = [
+      await AccessFixture.withAuth(t, { issuers, holdFormat: 4 }),
+      await AccessFixture.withAuth(t, { issuers }),
+    ]
+    const statuses = async (fixture: AccessFixture) => [
+      (await fixture.request(null, 'GET /readyz')).status,
+      (await fixture.request(token, 'GET /v1/access/whoami')).status,
+    ]
+    /** Outlasts a sync: timers fire in order, and a later write commits after the sync's. */
+    const synced = async (fixture: AccessFixture) => {
+      await sleep(ACCESS_LIMITS.keySetSyncMs + 100)
+      await fixture.allow('nobody', 'lease:read')
+    }
+    const untilReady = (fixture: AccessFixture) => eventually(async () => (await statuses(fixture))[0] === 200)
+    for (const fixture of [held, current]) await untilReady(fixture)
+    await keySetsStored(current.url, current.admin, 1)
+    const backup = join(current.folder, 'backup')
+    t.equal((await current.cli(`backup ${backup}`)).code, 0)
 
-  mock.respond = (response) => response.writeHead(503).end()
-  for (const fixture of [held, current]) await fixture.start({ issuers, ...(fixture === held && { holdFormat: 4 }) })
-  await eventually(async () => (await statuses(current))[0] === 200)
-  t.strictSame(
-    [await statuses(held), await statuses(current)],
-    [
-      [503, 503],
-      [200, 200],
-    ],
-  )
-  t.match((await held.request(null, 'GET /readyz')).body.detail, /cannot verify JWTs/)
+    mock.respond = (response) => response.writeHead(503).end()
+    for (const fixture of [held, current]) await fixture.start({ issuers, ...(fixture === held && { holdFormat: 4 }) })
+    for (const fixture of [held, current]) await untilReady(fixture)
+    t.strictSame(await statuses(held), [200, 503], 'format 4 stores no keys')
+    t.strictSame(await statuses(current), [200, 200])
 
-  await current.stop()
-  const data = join(current.folder, 'data')
-  rmSync(data, { recursive: true })
-  t.equal((await inProcess(['restore', backup, '--name', 'n1', '--data', data])).code, 0)
-  await current.start({ issuers })
-  await synced(current)
-  t.strictSame(await statuses(current), [503, 503])
-  await current.start({
-    issuers: [...issuers, mock.options({ name: 'b', audience: 'b', keys: current.file('keys', mock.keySet) })],
-  })
-  t.strictSame(await statuses(current), [200, 503], 'keys of one issuer suffice')
-})
+    await current.start({ issuers: [mock.options({ keys: `${mock.origin}/mistyped` })] })
+    await eventually(async () => /cluster has stored some/.test((await current.request(null, 'GET /readyz')).text))
+    await synced(current)
+    t.strictSame(await statuses(current), [503, 503])
+
+    await current.stop()
+    const data = join(current.folder, 'data')
+    rmSync(data, { recursive: true })
+    t.equal((await inProcess(['restore', backup, '--name', 'n1', '--data', data])).code, 0)
+    await current.start({ issuers })
+    await untilReady(current)
+    await synced(current)
+    t.strictSame(await statuses(current), [200, 503], 'a restore deletes the stored keys')
+    await current.start({
+      issuers: [...issuers, mock.options({ name: 'b', audience: 'b', keys: current.file('keys', mock.keySet) })],
+    })
+    t.strictSame(await statuses(current), [200, 503], 'keys of one issuer suffice')
+
+    mock.respond = null
+    await t.resolves(
+      eventually(async () => (await statuses(held)).join() === '200,200'),
+      'the issuer is back',
+    )
+  },
+)
