@@ -27,7 +27,7 @@ export const recoverEtcd = command({
   },
   validate: (settings) => (settings.etcd === undefined ? [] : validateEtcdSettings(settings)),
   notes: [
-    'Stop the old etcd for good, and run every member with its data directory against the new one.',
+    'First delete the prefix in the old etcd, and run every member with its data directory against the new one.',
     'The cluster resumes only if every registered member and the last leader confirm that etcd has their last entry.',
     'Leases and fencing tokens are kept. If the command fails, nothing has changed, and it can be repeated.',
   ],

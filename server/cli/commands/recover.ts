@@ -27,6 +27,7 @@ export const recover = command({
   validate: validateBootstrapAddress,
   notes: [
     'Prefer restoring a backup if you have one. Stop the server first.',
+    'While etcd has the cluster, give a damaged member an empty directory instead.',
     'The damaged files are kept in a subdirectory. The report lists what was lost.',
     'Fencing tokens resume far above any that was ever granted, so earlier holders are fenced off.',
   ],
@@ -72,6 +73,7 @@ function printRecovery({ report, damagedPath }: Recovery, json: boolean, io: Io)
     io.out(`Fencing tokens resume at ${report.tokenFloor}.\n`)
   }
   io.out(`The damaged files are in ${damagedPath}. The server can be started.\n`)
+  io.out('If its cluster is still in etcd, start it with an empty directory instead: this one is a second cluster.\n')
 }
 
 export const recoverQuorum = command({
@@ -100,7 +102,7 @@ export const recoverQuorum = command({
   notes: [
     'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
     'Stop all servers first, and never start the old members again.',
-    'The new cluster has its own ID and one member. The report lists what may be lost.',
+    'The new cluster has its own ID and one member. The report lists what may be lost, and the remaining steps.',
     'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
   ],
   async run({ settings, io }) {
@@ -139,8 +141,17 @@ export function newClusterReport(
   tokenFloor: number,
 ): string {
   const cluster = `${path} is the directory of ${memberId}, the only member of the new cluster ${clusterId}.`
-  return `${cluster}\nFencing tokens resume at ${tokenFloor}. The server can be started.\n`
+  return `${cluster}\nFencing tokens resume at ${tokenFloor}.\n\n${REMAINING_STEPS}`
 }
+
+/** Neither a backup nor a directory records an etcd prefix, so only the operator can retire the old cluster. */
+const REMAINING_STEPS = `If the old cluster runs again, both will grant the same leases. Before you start this member:
+  1. Stop the client programs and all old members, and move those members' directories away.
+  2. If the old cluster was on etcd, delete its prefix and revoke its permission: even an empty member can revive it.
+     Skip this only if this member will use the same prefix in the same etcd.
+  3. Set --bootstrap never, and any new --etcd or --etcd-prefix, in the settings of every member.
+Then start this member, and the others with empty directories.
+`
 
 const ID_BYTES = 8
 

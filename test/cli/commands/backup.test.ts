@@ -48,6 +48,19 @@ t.test('a backup is restored as a new cluster, which fences off the old holders'
   t.match(misplaced, { code: 1, err: /the backup is of cluster \w+, but this is cluster/ })
 })
 
+t.test('--verify counts what a backup contains', async (t) => {
+  const { url } = await serving(t, join(scratch(t), 'data'))
+  const commands = [
+    ...['a', 'b', 'c'].map((name) => `lease acquire ${name} --ttl 1h`),
+    ...['a', 'b'].map((name) => `quota set ${name} --rate 1/s`),
+    'pool set a --shard-size 2',
+  ]
+  for (const command of commands) t.match(await leasehold([...command.split(' '), '--url', url]), { code: 0 }, command)
+  const verify = ['backup', '--verify', await takeBackup(url, scratch(t))]
+  t.match((await leasehold(verify)).out, /\nleases +3\nquotas +2\npools +1\nAPI keys +0\n/)
+  t.match(JSON.parse((await leasehold([...verify, '--json'])).out), { leases: 3, quotas: 2, pools: 1, apiKeys: 0 })
+})
+
 t.test('backup can be piped into restore', async (t) => {
   const folder = scratch(t)
   const restored = join(folder, 'restored')
@@ -56,7 +69,7 @@ t.test('backup can be piped into restore', async (t) => {
     encoding: 'utf8',
   })
   t.equal(status, 0, stderr)
-  t.match(stdout, /The server can be started\.\n$/)
+  t.match(stdout, /Before you start this member:.*delete its prefix and revoke.*--bootstrap never/s)
   t.match(stderr, /^\d+ bytes\ncluster \w+, taken \S+ \(.+ ago\)\n$/, 'the report goes to stderr')
 })
 

@@ -8,7 +8,7 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { formatDuration, formatPairs } from '../../io/output.js'
 import { newClusterOptions } from '../recover.js'
-import { ageOf, describeTime, readBackup } from './input.js'
+import { ageOf, contentsOf, describeTime, readBackup } from './input.js'
 import { writeToFile, writeToStdout } from './output.js'
 import { latestBackup, prune, writeToDirectory } from './rotation.js'
 
@@ -142,9 +142,13 @@ async function verify(given: string, settings: BackupSettings, io: Io): Promise<
   const path = await latestBackup(given)
   const { StorageError, verifyBackup } = await import('../../../storage/index.js')
   const options = await newClusterOptions({ name: 'n1', 'peer-listen': STANDALONE.advertised })
-  const verified = await verifyBackup(readBackup(path), options).catch((error: unknown) => {
-    throw error instanceof StorageError ? new CliError(EXIT.rejected, `${path}: ${error.message}`) : error
-  })
+  const machine = options.machine()
+  const verified = await verifyBackup(readBackup(path), { ...options, machine: () => machine }).catch(
+    (error: unknown) => {
+      throw error instanceof StorageError ? new CliError(EXIT.rejected, `${path}: ${error.message}`) : error
+    },
+  )
+  const contents = contentsOf(machine)
   const { head, format, bytes } = verified
   const nowMs = Date.now()
   const age = ageOf(verified, nowMs)
@@ -155,8 +159,12 @@ async function verify(given: string, settings: BackupSettings, io: Io): Promise<
     ['format', String(format)],
     ['size', `${bytes} bytes`],
     ['taken', taken],
+    ['leases', String(contents.leases)],
+    ['quotas', String(contents.quotas)],
+    ['pools', String(contents.pools)],
+    ['API keys', String(contents.apiKeys)],
   ] as const
-  const report = { file: path, bytes, clusterId: head.clusterId, format, ...age }
+  const report = { file: path, bytes, clusterId: head.clusterId, format, ...age, ...contents }
   io.out(settings.json ? `${JSON.stringify(report)}\n` : formatPairs(pairs, io.color))
   if (settings['max-age'] !== undefined) {
     const maxAgeMs = parseDuration(settings['max-age'], 'max-age')

@@ -1,5 +1,6 @@
-/** Reads a stored backup, and reports its age. */
+/** Reads a stored backup, and reports its age and contents. */
 import { createReadStream } from 'node:fs'
+import type { Machine } from '../../../machine/index.js'
 import type { BackupTime } from '../../../storage/index.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import { formatTimeAndAge } from '../../io/output.js'
@@ -29,4 +30,15 @@ export function describeTime({ takenAtMs, lastEventAtMs }: BackupTime, nowMs: nu
   if (takenAtMs !== null) return formatTimeAndAge(takenAtMs, nowMs - takenAtMs)
   if (lastEventAtMs === null) return 'at an unknown time'
   return `after its last history event, ${formatTimeAndAge(lastEventAtMs, nowMs - lastEventAtMs)}`
+}
+
+/** Counts that tell an intact backup of the wrong cluster, or of an empty one, from the right one. */
+export function contentsOf(machine: Machine): Readonly<Record<'leases' | 'quotas' | 'pools' | 'apiKeys', number>> {
+  const all = { prefix: '', after: null, limit: Number.POSITIVE_INFINITY }
+  return {
+    leases: machine.leaseCount,
+    quotas: machine.listQuotas(all).quotas.length,
+    pools: machine.listPools(all).pools.length,
+    apiKeys: machine.access.keys().length,
+  }
 }

@@ -21,7 +21,7 @@ export const restore = command({
   validate: validateBootstrapAddress,
   notes: [
     'Use - as FILE for standard input.',
-    'The new cluster has its own ID. Clients must not use it alongside the old one. Add other members afterward.',
+    'The new cluster has its own ID. The report lists the steps that keep the old one from running beside it.',
     'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
   ],
   async run({ settings, operands: [path = ''], io }) {
