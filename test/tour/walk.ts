@@ -22,6 +22,7 @@ const PATIENT = [
   [/\b(wait|attemptTimeout): '\ds'/g, "$1: '1m'"],
   [/\b2\/m\b/g, '2/h'],
   [/\?header=x-api-key/g, '$&&timeoutMs=10000'],
+  [/leasehold recover etcd$/gm, '$& --wait 100s'],
   // These two must also pass, so the test waits for them.
   [/ttl: '2s'/g, "ttl: '5s'"],
   [/'retry-after': '1'/g, "'retry-after': '5'"],
@@ -75,7 +76,7 @@ export async function startServer(text: string, cwd: string, env: NodeJS.Process
 }
 
 /** Returns the reason to skip a page whose examples need a program that is missing, or false if they can run. */
-function missingProgram(steps: readonly Step[]): string | false {
+export function missingProgram(steps: readonly Step[]): string | false {
   if (steps.some(({ text }) => /\s--etcd\b/.test(text)) && etcdMissing()) return etcdMissing()
   if (!steps.some(({ text }) => /\bopenssl /.test(text))) return false
   const { stdout } = spawnSync('openssl', ['version'], { encoding: 'utf8' })
@@ -92,7 +93,7 @@ export function walkAll(pages: readonly string[]): void {
   }
 }
 
-interface Workspace {
+export interface Workspace {
   readonly folder: string
   readonly env: NodeJS.ProcessEnv
   /** Gives an example the ports of this workspace, and the durations of PATIENT. */

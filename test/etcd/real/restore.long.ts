@@ -1,9 +1,10 @@
-/** A real etcd loses committed entries, because it is restored from a snapshot. */
+/** Restores on a real etcd: of etcd itself, which then lacks committed entries, and of a backup. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import { inProcess } from '../../support/process.js'
+import { RESTORE_ON_ETCD, rehearse } from '../../tour/recoveries.js'
 import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
 
 /** etcd derives its cluster id from the peer URLs and this token, so the default keeps the id. */
@@ -35,21 +36,17 @@ async function prepare(t: Test) {
   return { etcd, deployment, saved, lost }
 }
 
+/** Runs `recover quorum` on a member's directory, and resolves with the new one. */
+async function recover(t: Test, deployment: Deployment, name: string): Promise<string> {
+  const into = deployment.data(`recovered-${name}`)
+  const flags = ['--name', name, '--data', deployment.data(name), '--into', into, '--accept-loss']
+  t.match(await inProcess(['recover', 'quorum', ...flags]), { code: 0, out: /Before you start this member/ })
+  return into
+}
+
 /** Follows the instructions in the members' message, taking n1 as the most complete one. */
 async function resume(t: Test, deployment: Deployment): Promise<void> {
-  const into = deployment.data('recovered')
-  const recovered = await inProcess([
-    'recover',
-    'quorum',
-    '--data',
-    deployment.data('n1'),
-    '--into',
-    into,
-    '--accept-loss',
-  ])
-  t.equal(recovered.code, 0, `recover quorum succeeds ${recovered.err}`)
-  await deployment.wipe('n2')
-  deployment.start('n1', { data: into })
+  deployment.start('n1', { data: await recover(t, deployment, 'n1') })
   await deployment.settled('n1')
 }
 
@@ -60,7 +57,16 @@ t.test('if etcd is restored with its old id, members exit, and resuming keeps ev
     const message = /halted, because etcd was restored.*leasehold recover quorum/
     t.match(await deployment.process(member).done, { code: 70, err: message }, `${member} exits`)
   }
+  const exitOfN2 = (directory: string) => deployment.start('n2', { data: directory }).done
+  t.match(
+    await exitOfN2(deployment.data('empty')),
+    { err: /the cluster is halted/ },
+    'an empty member cannot revive it',
+  )
   await resume(t, deployment)
+  t.match(await exitOfN2(deployment.data('n2')), { err: /but etcd has cluster/ }, 'an old directory is rejected')
+  t.match(await exitOfN2(await recover(t, deployment, 'n2')), { err: /cannot import/ }, 'and so is a second recovery')
+  await deployment.wipe('n2')
   await deployment.serve('n2')
   t.equal(await deployment.tokenOf('n2', lost.lease), lost.token, 'the grant that etcd forgot is still held')
   await deployment.grant('n2', 'after resuming')
@@ -82,3 +88,6 @@ t.test("if etcd is restored and the members' disks are lost too, no token is gra
   t.equal(await deployment.tokenOf('n1', saved.lease), saved.token, "the grant in etcd's snapshot is held")
   await deployment.grant('n1', 'after resuming')
 })
+
+// Each of these steps must stop an old member without the other. recoveries.soak.ts has the remaining mistakes.
+rehearse(t, RESTORE_ON_ETCD, ['the prefix is not deleted', 'its permission is not revoked'])
