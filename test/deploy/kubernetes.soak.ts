@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
 import { eventually } from '../etcd/real/deployment.js'
@@ -20,6 +21,7 @@ import { SHAPES, type Shape } from './shapes.js'
 import { StatusReporter } from './status-reporter.js'
 
 const ROOT = join(CHART, '..', '..', '..')
+const MANUAL = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
 const WAIT = ['--wait', '--wait-for-jobs', '--timeout=150s']
 const CUSTOM_KINDS = [
   ['cert-manager.io', 'Certificate'],
@@ -56,6 +58,15 @@ async function podOf(namespace: string, prefix: string): Promise<KubeObject> {
   const matches = ({ metadata }: KubeObject) => metadata.namespace === namespace && metadata.name.startsWith(prefix)
   return (await eventually(async () => [...reporter.pods.values()].findLast(matches), Boolean))!
 }
+
+const statefulSetOf = async (namespace: string): Promise<KubeObject> =>
+  (await plane.request('GET', `/apis/apps/v1/namespaces/${namespace}/statefulsets/leasehold`)).body
+
+const rolledOut = (namespace: string): Promise<KubeObject> =>
+  eventually(
+    () => statefulSetOf(namespace),
+    ({ spec, status }) => status.readyReplicas === spec.replicas && status.currentRevision === status.updateRevision,
+  )
 
 /** Creates a Job from a CronJob, as its schedule would, and resolves with the pod. */
 async function trigger(namespace: string, cronJob: string): Promise<KubeObject> {
@@ -229,10 +240,36 @@ async function checkRepair(t: Test): Promise<void> {
   )
 }
 
+/** The values that would start another cluster beside a running or restored one. */
+async function checkSecondCluster(t: Test): Promise<void> {
+  const namespace = 'second-cluster'
+  const values = JSON.stringify({ ...REQUIRED_VALUES, mode: 'etcd', replicas: 1, etcd: { endpoints: ['http://a:1'] } })
+  const command = ['upgrade', '--install', 'leasehold', CHART, '--namespace', namespace, '--values', '-', '--no-hooks']
+  const upgrade = (set: string, ...flags: string[]) => plane.helm([...command, '--set', set, ...flags], values)
+
+  await plane.request('POST', '/api/v1/namespaces', { metadata: { name: namespace } })
+  const manifest = blocksOf(MANUAL).find(({ note }) => note === 'restore.yaml')!.text
+  const { metadata, data } = parse(manifest).items.find(({ kind }: KubeObject) => kind === 'ConfigMap')
+  await plane.request('POST', `/api/v1/namespaces/${namespace}/configmaps`, { metadata: { ...metadata, namespace }, data })
+  await t.rejects(upgrade('bootstrap=auto'), /instead of the restored one/)
+  reporter.paused.add(namespace)
+  await upgrade('etcd.prefix=/typo/')
+  t.equal(await bootstrapOf(namespace), 'never', 'the install after a restore creates no cluster')
+  await t.resolves(upgrade('etcd.prefix=/restored/'), 'a prefix under which no member serves can be corrected')
+  await eventually(
+    () => podOf(namespace, 'leasehold-0'),
+    ({ spec }) => spec.containers[0].args.includes('--etcd-prefix=/restored/'),
+  )
+  reporter.paused.delete(namespace)
+  await rolledOut(namespace)
+  await t.rejects(upgrade('etcd.prefix='), /but the members serve with --etcd-prefix=\/restored\/: set that one/)
+  await t.resolves(upgrade('etcd.prefix=/restored'), 'the trailing slash makes no difference')
+}
+
 /** Runs the `sh kubernetes` blocks of the manual, with the files that they use. */
 async function followManual(): Promise<void> {
   symlinkSync(join(ROOT, 'deploy'), join(scratch, 'deploy'))
-  for (const { language, note, text } of blocksOf(readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8'))) {
+  for (const { language, note, text } of blocksOf(MANUAL)) {
     if (language === 'yaml') writeFileSync(join(scratch, note), text)
     if (note === 'kubernetes') await outputOf(['bash', '-euc', `cd "$0"\n${text}`, scratch], '', plane.env)
   }
@@ -349,13 +386,14 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 4
+  t.jobs = SHAPES.length + 5
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
   const scaling = t.test('scaling', { timeout }, checkScaling)
   const bootstrap = t.test('bootstrap', { timeout }, checkBootstrap)
   const repair = t.test('repair', { timeout }, checkRepair)
+  const second = t.test('a second cluster', { timeout }, checkSecondCluster)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
@@ -364,10 +402,11 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])
     const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
     t.ok(claim && !('deletionTimestamp' in claim.metadata), 'an uninstall keeps the backups')
-    const restrict = ['label', 'namespace', 'leasehold', 'pod-security.kubernetes.io/enforce=restricted']
-    await t.resolves(plane.kubectl([...restrict, '--warnings-as-errors']), 'the restore pod is within `restricted`')
+    await plane.kubectl(['label', 'namespace', 'leasehold', 'pod-security.kubernetes.io/enforce=restricted'])
+    const apply = ['apply', '--dry-run=server', '--warnings-as-errors', '-f', join(scratch, 'restore.yaml')]
+    await t.resolves(plane.kubectl(apply), 'the pods for a restore are within `restricted`')
   })
-  await Promise.all([...shapes, scaling, bootstrap, repair])
+  await Promise.all([...shapes, scaling, bootstrap, repair, second])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

@@ -5,11 +5,13 @@ import type { Body } from '#server/cli/api/bodies.js'
 import { HttpClient } from '#server/cli/api/http-client.js'
 import type { ClusterBody } from '#server/cli/commands/cluster.js'
 import t, { type Test } from '#tap'
+import { etcdctl } from '../../etcd/real/deployment.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { Cluster } from './cluster.js'
 import { NODE_ADDRESS } from './network.js'
+import { Pod } from './pod.js'
 import { Release } from './release.js'
-import { restoreLatestBackup } from './restore.js'
+import { ETCD_STEPS, restoreLatestBackup, verifyLatestBackup } from './restore.js'
 import { claimPath } from './volumes.js'
 import { CONFIG, Workload } from './workload.js'
 
@@ -137,12 +139,14 @@ function raft(): void {
 }
 
 /** Backs up, and follows the manual's steps to restore into a new install with these values. */
-async function restore(t: Test, values: object): Promise<void> {
+async function restore(t: Test, values: object, etcdSteps = async (): Promise<void> => {}): Promise<void> {
   const before = { ...(await status()), token: await firstToken() }
   await release.runCronJob()
+  await verifyLatestBackup(cluster)
   await release.uninstall()
   await restoreLatestBackup(cluster)
-  await release.upgrade({ ...values, bootstrap: 'never' })
+  await etcdSteps()
+  await release.upgrade(values)
   t.not((await status()).clusterId, before.clusterId, 'it is a new cluster')
   t.strictSame(await firstToken(), before.token, 'with the leases of the backup')
 }
@@ -159,16 +163,28 @@ function rollingUpdate(kind: 'majority' | 'outage', values: object = {}): void {
   })
 }
 
+/** Starts an etcd whose user may write only the chart's default prefix. Resolves with the `etcd` value for it. */
+async function startEtcd() {
+  const { endpoints, folder } = await EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+  const commands = [
+    ...['root', 'leasehold'].flatMap((name) => [`role add ${name}`, `user add ${name}:a`, `user grant-role ${name} ${name}`]),
+    'role grant-permission leasehold --prefix readwrite /leasehold/leasehold/leasehold/',
+    'auth enable',
+  ]
+  for (const command of commands) await etcdctl({ endpoints }, ...command.split(' '))
+  cluster.api.put({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 'etcd' }, stringData: { password: 'a' } })
+  return { endpoints, user: 'leasehold', passwordSecret: 'etcd' }
+}
+
 function etcd(): void {
-  const etcdCluster = EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
+  const started = startEtcd()
   step('install without volumes', async (t) => {
-    const { endpoints, folder } = await etcdCluster
-    process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     release.createSecrets()
     await release.upgrade({
       mode: 'etcd',
       replicas: 2,
-      etcd: { endpoints },
+      etcd: await started,
       persistence: { enabled: false },
       config: CONFIG,
       backup: { enabled: true },
@@ -186,9 +202,19 @@ function etcd(): void {
   step('all members lose their directories at once', async (t) => {
     await workload.during(t, 'outage', () => kill([...cluster.pods.keys()], 'wiped').then(rolledOut))
   })
-  step('restore a backup into a new prefix, then do without volumes again', async (t) => {
-    const { endpoints } = await etcdCluster
-    await restore(t, { etcd: { endpoints, prefix: '/leasehold/restored/' }, persistence: { enabled: true } })
+  step('restore a backup into a new prefix, which a pod with the old values cannot undo', async (t) => {
+    const etcd = await started
+    const old = cluster.pods.get(pod(0))!.template
+    await restore(t, { etcd: { ...etcd, prefix: '/leasehold/restored/' }, persistence: { enabled: true } }, async () => {
+      for (const args of ETCD_STEPS) await etcdctl(etcd, '--user=root:a', ...args)
+    })
+    t.equal(await etcdctl(etcd, '--user=root:a', 'get', '--prefix', '/leasehold/leasehold/'), '', 'no old key remains')
+    const stale = new Pod(pod(8), old, cluster)
+    await cluster.until('the old pod to be denied', () => stale.ready || /denied the request/.test(cluster.log(pod(8))))
+    t.notOk(stale.ready, 'the old pod does not serve')
+    await stale.kill()
+  })
+  step('do without volumes again', async (t) => {
     const restored = [(await status()).clusterId, await firstToken()]
     await release.uninstall()
     await release.upgrade({ persistence: { enabled: false } })

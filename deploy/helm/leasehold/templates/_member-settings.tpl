@@ -68,10 +68,14 @@
 {{- end }}
 {{- end }}
 
+{{- define "leasehold.etcdPrefix" -}}
+{{- .Values.etcd.prefix | default (printf "/leasehold/%s/%s/" .Release.Namespace (include "leasehold.name" .)) -}}
+{{- end }}
+
 {{- define "leasehold.etcdLines" -}}
 {{- with .Values.etcd }}
 --etcd={{ join "," .endpoints }}
---etcd-prefix={{ .prefix | default (printf "/leasehold/%s/%s/" $.Release.Namespace (include "leasehold.name" $)) }}
+--etcd-prefix={{ include "leasehold.etcdPrefix" $ }}
 {{- if .caSecret }}
 --etcd-ca=/etc/leasehold/etcd-ca/ca.crt
 {{- end }}

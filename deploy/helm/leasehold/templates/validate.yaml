@@ -25,6 +25,20 @@ image.repository is {{ $v.image.repository }}: move its tag or digest to image.t
 {{- if ne $installed $v.mode }}
 mode is {{ $v.mode }}, but the release was installed with mode {{ $installed }}: back it up, and restore it into a new release
 {{- end }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "leasehold.name" .) }}
+{{- $args := (dig "spec" "template" "spec" "containers" (list dict) $set | first).args | default list }}
+{{- /* Only then do the StatefulSet's arguments describe a cluster that serves. */}}
+{{- $status := $set.status | default dict }}
+{{- $isCurrent := eq (toString $status.observedGeneration) (dig "metadata" "generation" 0 $set | toString) }}
+{{- $serves := and $status.readyReplicas $isCurrent (eq (toString $status.currentRevision) (toString $status.updateRevision)) }}
+{{- $prefix := print "--etcd-prefix=" (include "leasehold.etcdPrefix" . | trimSuffix "/") }}
+{{- if and $serves (eq $installed "etcd") (eq $v.mode "etcd") (not (or (has $prefix $args) (has (print $prefix "/") $args))) }}
+etcd.prefix is {{ include "leasehold.etcdPrefix" . }}, but the members serve with {{ regexFind `--etcd-prefix=\S*` (join " " $args) }}: set that one, because another prefix is another cluster
+{{- end }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "leasehold.name" .) "-bootstrapped") }}
+{{- if and .Release.IsInstall (eq (toString $v.bootstrap) "auto") (dig "metadata" "annotations" "leasehold/restored" "" $record) }}
+bootstrap is auto, so empty members could start a new cluster instead of the restored one: remove the value, or to start over, delete the ConfigMap {{ $record.metadata.name }}
+{{- end }}
 {{- if and (eq $v.mode "single") (ne $replicas 1) }}
 replicas is {{ $replicas }}, but mode single runs one server: use mode etcd or raft for more
 {{- end }}
