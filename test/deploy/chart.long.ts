@@ -6,7 +6,7 @@ import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
 import t, { containing } from '#tap'
 import { outputOf, programsMissing } from './programs.js'
-import { CHART, type KubeObject, objectOf, podTemplateOf, REQUIRED_VALUES, render } from './render.js'
+import { CHART, type KubeObject, objectOf, podTemplateOf, REQUIRED_VALUES, type RenderOptions, releasedChart, render, spreadOf } from './render.js'
 import { OPTIONAL_FEATURES, SHAPES } from './shapes.js'
 
 type Fields = KubeObject['spec']
@@ -24,6 +24,7 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
   ],
   [{ displayName: 'prod ' }, /displayName/],
   [{ replicas: 0 }, /replicas/],
+  [{ spread: { minDomains: 1 } }, /minDomains/],
   [{ resources: { memoryMiB: 511 } }, /memoryMiB/],
   [{ podSecurityContext: { runAsUser: 0 } }, /runAsUser/],
   [{ image: {} }, /image.repository is not set/],
@@ -215,20 +216,22 @@ t.test('the alert rules see exactly the series of their release', { skip }, asyn
 })
 
 const membersOf = (objects: readonly KubeObject[]): Fields => podTemplateOf(objectOf(objects, 'StatefulSet'))!.spec
-const spreadOf = (objects: readonly KubeObject[]): string[] =>
-  membersOf(objects).topologySpreadConstraints.map(
-    ({ whenUnsatisfiable, minDomains = 1 }: Fields) => `${whenUnsatisfiable} ${minDomains}`,
-  )
 
 t.test('required spread needs several hosts and zones, whatever the number of members', { skip }, async (t) => {
   const required = { hosts: 'required', zones: 'required' }
+  const chart = releasedChart('0.4.0')
   for (const [values, hostsAndZones] of [
     [{}, ['DoNotSchedule 1', 'ScheduleAnyway 1']],
     [{ spread: required }, ['DoNotSchedule 3', 'DoNotSchedule 3']],
     [{ spread: required, replicas: 7 }, ['DoNotSchedule 3', 'DoNotSchedule 3']],
     [{ spread: { hosts: 'preferred', zones: 'required', minDomains: 2 } }, ['ScheduleAnyway 1', 'DoNotSchedule 2']],
-  ] as const)
-    t.strictSame(spreadOf(await render({ ...REQUIRED_VALUES, ...values })), hostsAndZones, JSON.stringify(values))
+    [{ spread: { ...required, minDomains: null } }, ['DoNotSchedule 1', 'DoNotSchedule 3']],
+  ] as const) {
+    const spread = async (options: RenderOptions) =>
+      spreadOf(objectOf(await render({ ...REQUIRED_VALUES, ...values }, options), 'StatefulSet'))
+    t.strictSame(await spread({}), hostsAndZones, JSON.stringify(values))
+    t.strictSame(await spread({ chart }), hostsAndZones, 'as in 0.4.0')
+  }
 })
 
 t.test('every container of every Job has the resources for Jobs', { skip }, async (t) => {
@@ -367,10 +370,14 @@ t.test('a release of 0.3.0 keeps its placement, backups and claims', { skip }, a
   // With --reuse-values, the installed chart's defaults replace this one's.
   const reused = t.testdir()
   cpSync(CHART, reused, { recursive: true })
-  cpSync(join(CHART, '../../../test/deploy/values-0.3.0.yaml'), join(reused, 'values.yaml'))
+  writeFileSync(join(reused, 'values.yaml'), await outputOf(['helm', 'show', 'values', releasedChart('0.3.0')]))
   const values = { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }
   const objects = await render(values)
-  t.strictSame(await render(values, { chart: reused }), objects, 'the defaults of both versions have the same effect')
+  t.strictSame(
+    await render(values, { chart: reused }),
+    JSON.parse(JSON.stringify(objects).replace('spread-hosts":"balanced', 'spread-hosts":"required')),
+    'the defaults of both versions have the same effect',
+  )
   const { backup, persistence } = parseYaml(readFileSync(join(reused, 'values.yaml'), 'utf8'))
   t.equal(podTemplateOf(objectOf(objects, 'CronJob'))!.spec.containers[0].args.at(-1), `--keep=${backup.keep}`)
   t.equal(objectOf(objects, 'PersistentVolumeClaim').spec.resources.requests.storage, backup.size)

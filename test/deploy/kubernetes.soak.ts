@@ -16,7 +16,7 @@ import { blocksOf } from '../tour/blocks.js'
 import { ControlPlane, controlPlaneMissing } from './control-plane.js'
 import { LocalPod } from './local-pod.js'
 import { outputOf } from './programs.js'
-import { CHART, type KubeObject, REQUIRED_VALUES, render } from './render.js'
+import { CHART, type KubeObject, REQUIRED_VALUES, releasedChart, render, spreadOf } from './render.js'
 import { SHAPES, type Shape } from './shapes.js'
 import { StatusReporter } from './status-reporter.js'
 
@@ -240,6 +240,56 @@ async function checkRepair(t: Test): Promise<void> {
   )
 }
 
+const REQUIRED = 'spread.hosts=required,spread.zones=required'
+const [OLDER, OLD] = [releasedChart('0.3.0'), releasedChart('0.4.0')]
+
+/** The revisions of a release: the chart, more flags, and the resulting minDomains of hosts and zones, or 0 if preferred. */
+const SPREAD_HISTORIES: Readonly<Record<string, readonly (readonly [string, string, [number, number]])[]>> = {
+  'required-since-older': [
+    [OLDER, `--set=${REQUIRED}`, [1, 1]],
+    [CHART, `--set=${REQUIRED}`, [1, 1]],
+    [CHART, '--reuse-values', [1, 1]],
+    [CHART, `--set=${REQUIRED},spread.minDomains=2`, [2, 2]],
+    [CHART, `--set=${REQUIRED}`, [2, 2]],
+  ],
+  'reused-from-older': [
+    [OLDER, '--set=spread.zones=required', [1, 1]],
+    [CHART, '--reuse-values', [1, 1]],
+    [CHART, '--reset-then-reuse-values', [1, 1]],
+  ],
+  'reused-through-old': [
+    [OLDER, '--set=spread.hosts=required', [1, 0]],
+    [OLD, '--reuse-values', [1, 0]],
+    [CHART, '--set=spread.hosts=required', [1, 0]],
+  ],
+  'required-since-old': [
+    [OLD, `--set=${REQUIRED}`, [3, 3]],
+    [CHART, '--reuse-values', [3, 3]],
+    [CHART, `--set=${REQUIRED}`, [3, 3]],
+  ],
+  'required-later': [
+    [OLD, '--reset-values', [1, 0]],
+    [CHART, '--reset-values', [1, 0]],
+    [CHART, `--set=${REQUIRED}`, [3, 3]],
+  ],
+  'required-from-the-start': [[CHART, `--set=${REQUIRED}`, [3, 3]]],
+}
+
+async function checkSpread(t: Test): Promise<void> {
+  for (const [namespace, revisions] of Object.entries(SPREAD_HISTORIES)) {
+    reporter.paused.add(namespace)
+    for (const [at, [chart, flag, minDomains]] of revisions.entries()) {
+      const command = ['upgrade', '--install', 'leasehold', chart, '--namespace', namespace, '--create-namespace', flag]
+      const notes = await plane.helm([...command, '--no-hooks', '--values', '-'], JSON.stringify(REQUIRED_VALUES))
+      const set = await statefulSetOf(namespace)
+      const expected = minDomains.map((count) => (count === 0 ? 'ScheduleAnyway 1' : `DoNotSchedule ${count}`))
+      t.strictSame(spreadOf(set), expected, `${namespace}, revision ${at + 1}`)
+      const isLoose = set.metadata.annotations!['leasehold/spread-hosts'] === 'required' && minDomains[0] === 1
+      if (chart === CHART) t.equal(notes.includes('To require three hosts'), isLoose, 'the notes warn of a loose rule')
+    }
+  }
+}
+
 /** The values that would start another cluster beside a running or restored one. */
 async function checkSecondCluster(t: Test): Promise<void> {
   const namespace = 'second-cluster'
@@ -386,7 +436,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 5
+  t.jobs = SHAPES.length + 6
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
@@ -394,6 +444,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   const bootstrap = t.test('bootstrap', { timeout }, checkBootstrap)
   const repair = t.test('repair', { timeout }, checkRepair)
   const second = t.test('a second cluster', { timeout }, checkSecondCluster)
+  const spread = t.test('an upgrade tightens the spread only if asked', { timeout }, checkSpread)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
@@ -406,7 +457,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     const apply = ['apply', '--dry-run=server', '--warnings-as-errors', '-f', join(scratch, 'restore.yaml')]
     await t.resolves(plane.kubectl(apply), 'the pods for a restore are within `restricted`')
   })
-  await Promise.all([...shapes, scaling, bootstrap, repair, second])
+  await Promise.all([...shapes, scaling, bootstrap, repair, second, spread])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

@@ -5,6 +5,10 @@ import { outputOf } from './programs.js'
 
 export const CHART = join(import.meta.dirname, '..', '..', '..', 'deploy', 'helm', 'leasehold')
 
+/** The chart of a release, as `git archive RELEASE:deploy/helm leasehold` packs it. */
+export const releasedChart = (version: '0.3.0' | '0.4.0'): string =>
+  join(CHART, '..', '..', '..', 'test', 'deploy', 'charts', `${version}.tar.gz`)
+
 /** The least that the chart requires. */
 export const REQUIRED_VALUES = {
   image: { repository: 'leasehold' },
@@ -56,3 +60,9 @@ export function objectOf(objects: readonly KubeObject[], kind: string, suffix = 
 /** The pod template of a StatefulSet, Job or CronJob. Undefined for other kinds. */
 export const podTemplateOf = (object: KubeObject): KubeObject | undefined =>
   (object.spec?.jobTemplate ?? object).spec?.template
+
+/** The members' constraints for hosts and for zones, each as `WHEN_UNSATISFIABLE MIN_DOMAINS`. */
+export const spreadOf = (set: KubeObject): string[] =>
+  set.spec.template.spec.topologySpreadConstraints.map(
+    ({ whenUnsatisfiable, minDomains = 1 }: KubeObject) => `${whenUnsatisfiable} ${minDomains}`,
+  )

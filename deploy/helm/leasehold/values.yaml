@@ -140,7 +140,9 @@ jobResources: {}
 spread:
   zones: preferred
   hosts: balanced
-  minDomains: 3
+  # 2 to 9. The default is 3, but an upgrade keeps what the running members have, even if that is no minimum.
+  # `helm template` and Argo CD cannot see them, and use 3.
+  minDomains: ""
 
 service:
   type: ClusterIP

@@ -156,25 +156,45 @@ limits:
 {{- end }}
 {{- end }}
 
+{{- define "leasehold.topologyKey" -}}
+{{- get (dict "zones" "topology.kubernetes.io/zone" "hosts" "kubernetes.io/hostname") . -}}
+{{- end }}
+
 {{/*
-Non-empty if `spread.hosts: required` may be the default of 0.3.0, kept by --reuse-values. That default meant balanced,
-and enforcing it would leave an upgrade pending on fewer than three nodes.
+Takes (list $ SETTING), for a setting of `spread` that is required. The constraint's minDomains, or nothing for none.
+
+In 0.3.0, required meant what balanced means now, and a higher minDomains would leave an upgrade on fewer nodes pending.
+So unless `spread.minDomains` is set, a running constraint stays as it is. A StatefulSet that lacks the annotation may have
+been either required or balanced, and counts as required. Values reused from 0.3.0 have no minDomains, not even an empty one.
 */}}
-{{- define "leasehold.hasOldSpread" -}}
-{{- if and (eq .Values.spread.hosts "required") (not .Values.spread.minDomains) }}true{{ end -}}
+{{- define "leasehold.minDomains" -}}
+{{- $setting := last . -}}
+{{- $ := first . -}}
+{{- $minDomains := $.Values.spread.minDomains -}}
+{{- if not (or $minDomains (and (eq $setting "hosts") (kindIs "invalid" $minDomains))) -}}
+{{- $minDomains = 3 -}}
+{{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "leasehold.name" $) -}}
+{{- $wasRequired := eq (dig "metadata" "annotations" (print "leasehold/spread-" $setting) "required" $set) "required" -}}
+{{- range dig "spec" "template" "spec" "topologySpreadConstraints" list $set -}}
+{{- if and $wasRequired (eq .topologyKey (include "leasehold.topologyKey" $setting)) (eq .whenUnsatisfiable "DoNotSchedule") -}}
+{{- $minDomains = .minDomains -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- with $minDomains }}{{ int . }}{{ end -}}
 {{- end }}
 
 {{/* Fields of the pod spec that place members. They do not depend on `replicas`, so that scaling restarts no member. */}}
 {{- define "leasehold.placement" -}}
 topologySpreadConstraints:
-  {{- range $setting, $key := dict "zones" "topology.kubernetes.io/zone" "hosts" "kubernetes.io/hostname" }}
+  {{- range $setting := list "hosts" "zones" }}
   {{- $rule := get $.Values.spread $setting }}
-  - topologyKey: {{ $key }}
+  - topologyKey: {{ include "leasehold.topologyKey" $setting }}
     maxSkew: 1
     whenUnsatisfiable: {{ ternary "ScheduleAnyway" "DoNotSchedule" (eq $rule "preferred") }}
-    {{- if and (eq $rule "required") (not (and (eq $setting "hosts") (include "leasehold.hasOldSpread" $))) }}
+    {{- with and (eq $rule "required") (include "leasehold.minDomains" (list $ $setting)) }}
     {{- /* Skew counts only the places that have a node, so without this, one zone is evenly spread. */}}
-    minDomains: {{ $.Values.spread.minDomains | default 3 | int }}
+    minDomains: {{ . }}
     {{- end }}
     {{- /* A node that members cannot run on, such as a control-plane node, must not count as an empty place. */}}
     nodeTaintsPolicy: Honor

@@ -5,6 +5,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "leasehold.metadata" (list . "member" "") | nindent 2 }}
+  annotations:
+    {{- /* Read by "leasehold.minDomains" at the next upgrade. */}}
+    leasehold/spread-hosts: {{ .Values.spread.hosts }}
+    leasehold/spread-zones: {{ .Values.spread.zones }}
 spec:
   replicas: {{ include "leasehold.replicas" . }}
   serviceName: {{ $name }}-peers
