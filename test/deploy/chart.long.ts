@@ -6,7 +6,17 @@ import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
 import t, { containing } from '#tap'
 import { outputOf, programsMissing } from './programs.js'
-import { CHART, type KubeObject, objectOf, podTemplateOf, REQUIRED_VALUES, type RenderOptions, releasedChart, render, spreadOf } from './render.js'
+import {
+  CHART,
+  type KubeObject,
+  objectOf,
+  podTemplateOf,
+  REQUIRED_VALUES,
+  type RenderOptions,
+  releasedChart,
+  render,
+  spreadOf,
+} from './render.js'
 import { OPTIONAL_FEATURES, SHAPES } from './shapes.js'
 
 type Fields = KubeObject['spec']

@@ -300,7 +300,10 @@ async function checkSecondCluster(t: Test): Promise<void> {
   await plane.request('POST', '/api/v1/namespaces', { metadata: { name: namespace } })
   const manifest = blocksOf(MANUAL).find(({ note }) => note === 'restore.yaml')!.text
   const { metadata, data } = parse(manifest).items.find(({ kind }: KubeObject) => kind === 'ConfigMap')
-  await plane.request('POST', `/api/v1/namespaces/${namespace}/configmaps`, { metadata: { ...metadata, namespace }, data })
+  await plane.request('POST', `/api/v1/namespaces/${namespace}/configmaps`, {
+    metadata: { ...metadata, namespace },
+    data,
+  })
   await t.rejects(upgrade('bootstrap=auto'), /instead of the restored one/)
   reporter.paused.add(namespace)
   await upgrade('etcd.prefix=/typo/')
@@ -451,6 +454,8 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     const single = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=single']
     await t.rejects(plane.helm(single), /installed with mode raft/, 'an upgrade cannot change the mode')
     await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])
+    // The bootstrap Job, which does not run here, would have made the release its owner.
+    await plane.request('DELETE', '/api/v1/namespaces/leasehold/configmaps/leasehold-bootstrapped')
     const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
     t.ok(claim && !('deletionTimestamp' in claim.metadata), 'an uninstall keeps the backups')
     await plane.kubectl(['label', 'namespace', 'leasehold', 'pod-security.kubernetes.io/enforce=restricted'])

@@ -94,7 +94,7 @@ etcd:
   # An etcd user, and a Secret with its `password`.
   user: ""
   passwordSecret: ""
-  # etcd's --quota-backend-bytes, unless it is the default of 2 GiB.
+  # etcd's --quota-backend-bytes, if members cannot read etcd's /metrics. A smaller value applies instead of etcd's.
   quotaBytes:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false

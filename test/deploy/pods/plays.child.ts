@@ -168,7 +168,11 @@ async function startEtcd() {
   const { endpoints, folder } = await EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
   const commands = [
-    ...['root', 'leasehold'].flatMap((name) => [`role add ${name}`, `user add ${name}:a`, `user grant-role ${name} ${name}`]),
+    ...['root', 'leasehold'].flatMap((name) => [
+      `role add ${name}`,
+      `user add ${name}:a`,
+      `user grant-role ${name} ${name}`,
+    ]),
     'role grant-permission leasehold --prefix readwrite /leasehold/leasehold/leasehold/',
     'auth enable',
   ]
@@ -205,9 +209,13 @@ function etcd(): void {
   step('restore a backup into a new prefix, which a pod with the old values cannot undo', async (t) => {
     const etcd = await started
     const old = cluster.pods.get(pod(0))!.template
-    await restore(t, { etcd: { ...etcd, prefix: '/leasehold/restored/' }, persistence: { enabled: true } }, async () => {
-      for (const args of ETCD_STEPS) await etcdctl(etcd, '--user=root:a', ...args)
-    })
+    await restore(
+      t,
+      { etcd: { ...etcd, prefix: '/leasehold/restored/' }, persistence: { enabled: true } },
+      async () => {
+        for (const args of ETCD_STEPS) await etcdctl(etcd, '--user=root:a', ...args)
+      },
+    )
     t.equal(await etcdctl(etcd, '--user=root:a', 'get', '--prefix', '/leasehold/leasehold/'), '', 'no old key remains')
     const stale = new Pod(pod(8), old, cluster)
     await cluster.until('the old pod to be denied', () => stale.ready || /denied the request/.test(cluster.log(pod(8))))
