@@ -1,5 +1,7 @@
 /** A real etcd and real members on it, which end with the test. It checks that fencing tokens only ever grow. */
 import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Test } from 'tap'
@@ -29,6 +31,7 @@ export interface Reply {
   readonly token?: number
   readonly code?: string
   readonly detail?: string
+  readonly problems?: readonly { readonly code: string }[]
   readonly etcd?: { readonly problem: string | null }
 }
 
@@ -61,6 +64,13 @@ export async function enableAuth(etcd: EtcdCluster, ...flags: string[]): Promise
     ['auth', 'enable'],
   ]
   for (const command of commands) await etcdctl(etcd, ...flags, ...command)
+}
+
+/** Writes a password file for a user that `enableAuth` creates. */
+export function loginAs(etcd: EtcdCluster, user: 'root' | typeof USER): { user: string; passwordFile: string } {
+  const passwordFile = join(etcd.folder, `${user}.password`)
+  writeFileSync(passwordFile, user === USER ? PASSWORD : 'root')
+  return { user, passwordFile }
 }
 
 export function put(
@@ -139,6 +149,19 @@ export class Deployment extends ProcessCluster {
     const status = (): Promise<Reply> => this.request(name, 'GET', '/v1/cluster')
     await eventually(status, ({ etcd }) => pattern.test(etcd?.problem ?? ''))
     this.#t.pass(`${name} reports ${pattern}`)
+  }
+
+  /** Waits until the cluster's problems have exactly these codes. */
+  async hasProblems(name: string, ...codes: string[]): Promise<void> {
+    const read = async (): Promise<string> => {
+      const { problems = [] } = await this.request(name, 'GET', '/v1/cluster/activity')
+      return problems
+        .map(({ code }) => code)
+        .sort()
+        .join()
+    }
+    await eventually(read, (found) => found === codes.sort().join())
+    this.#t.pass(`the problems are: ${codes.join(', ') || 'none'}`)
   }
 
   /** Asserts that the member logs a line that matches, now or later. */

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
-import { connect, etcdctl, eventually, put, startEtcd, WITH_ETCD } from './deployment.js'
+import { connect, enableAuth, etcdctl, eventually, loginAs, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 /** An election between the test's steps would move the leader. */
 const STABLE = { nodes: 3, flags: ['--election-timeout', '2000'] }
@@ -33,6 +33,21 @@ t.test('calls and watches move to the leader, past a frozen node and another etc
   await client.size()
   await sleep(500)
   t.equal(client.endpoint, followers[0], 'it does not return at once to a leader that it had to leave')
+})
+
+t.test('a user that may be denied the status finds the leader too', WITH_ETCD, async (t) => {
+  const etcd = await startEtcd(t, { ...STABLE, flags: [...STABLE.flags, '--bcrypt-cost', '4'] })
+  const { leader, followers } = await eventually(() => rolesOf(etcd))
+  await enableAuth(etcd)
+  const client = connect(t, { endpoints: [...followers, leader], ...loginAs(etcd, USER) })
+  await client.size()
+  t.equal(
+    await eventually(
+      async () => client.endpoint,
+      (endpoint) => endpoint !== followers[0],
+    ),
+    leader,
+  )
 })
 
 t.test('if the leader is not among the endpoints, the client stays', WITH_ETCD, async (t) => {
