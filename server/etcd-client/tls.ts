@@ -72,6 +72,6 @@ function chainOf(leaf: DetailedPeerCertificate): X509Certificate[] {
   const chain = new Set([leaf])
   // A root is its own issuer.
   for (const { issuerCertificate } of chain)
-    if (issuerCertificate !== undefined && chain.size < CHAIN_LENGTH_MAX) chain.add(issuerCertificate)
+    if (issuerCertificate && chain.size < CHAIN_LENGTH_MAX) chain.add(issuerCertificate)
   return [...chain].map(({ raw }) => new X509Certificate(raw))
 }

@@ -1,23 +1,18 @@
 /** Checks the credential files for etcd at startup. The client rereads them later, and would only retry forever. */
 import type { EtcdCredentials } from '../etcd-client/index.js'
-import { type CertificateNotices, certificateReader, readPem, TlsFileError } from '../tls/index.js'
+import { certificateReader, readPem, TlsFileError } from '../tls/index.js'
 
 /** Throws TlsFileError. */
-export async function checkEtcdCredentials(
-  files: EtcdCredentials,
-  nowMs: number,
-  notices?: CertificateNotices,
-): Promise<void> {
+export async function checkEtcdCredentials(files: EtcdCredentials, nowMs: number): Promise<void> {
   const { caFile, certFile, keyFile, passwordFile } = files
   if (caFile !== undefined)
     await withFlag('--etcd-ca', async () => certificateReader.authorities(await readPem(caFile), nowMs))
   if (certFile !== undefined && keyFile !== undefined) {
     const cert = await withFlag('--etcd-cert', () => readPem(certFile))
     const key = await withFlag('--etcd-key', () => readPem(keyFile))
-    const { chain } = await withFlag('--etcd-cert and --etcd-key', async () =>
+    await withFlag('--etcd-cert and --etcd-key', async () =>
       certificateReader.identity(cert, key, { uses: ['client'], nowMs }),
     )
-    notices?.expired(cert, chain, nowMs)
   }
   if (passwordFile === undefined) return
   await withFlag('--etcd-password-file', async () => {

@@ -27,7 +27,7 @@ import type { Random } from '../ports/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
 import { createServices } from '../services/index.js'
 import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
-import { CertificateNotices, TlsClientPort } from '../tls/index.js'
+import { TlsClientPort } from '../tls/index.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig, watchIssuerKeys, withIssuerKeys } from './auth-config.js'
 import { isEmpty } from './bootstrap.js'
@@ -36,7 +36,6 @@ import { realClock } from './clock.js'
 import { connectionLimits, openFilesMax } from './connection-limit.js'
 import { loadConsoleAssets } from './console-assets.js'
 import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
-import { checkEtcdCredentials } from './etcd-credentials.js'
 import type { EtcdSettings } from './etcd-engine.js'
 import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
@@ -231,8 +230,6 @@ const httpInfo = ({ version, displayName, advertise }: ServerConfig): HttpInfo =
 /** Loads the credentials of all ports, and divides the connection limit between clients and gateways. */
 async function loadPorts(config: ServerConfig, onClose: OnClose) {
   const { clients, members, gateways } = await loadCredentials(config, onClose)
-  if (config.etcd !== undefined)
-    await checkEtcdCredentials(config.etcd, realClock.wallMs(), new CertificateNotices(config.telemetry))
   const limits = connectionLimits(openFilesMax())
   const gateway = config.gateway && (await loadGatewayPort(config.gateway, gateways, limits.connectionsMax))
   return {

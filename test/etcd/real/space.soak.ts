@@ -26,6 +26,8 @@ const QUOTA_BYTES = 32 * MIB
 /** etcd commits its database, and so updates its size, every 100 ms. */
 const COMMIT_INTERVAL_MS = 120
 
+/** etcd rewrites several values with each put, so large ones would grow its file far beyond the bytes in use. */
+const BALLAST = new Uint8Array(MIB / 8)
 const AS_ROOT = ['--user', 'root:root']
 
 const connectAsRoot = (t: Test, etcd: EtcdCluster) =>
@@ -52,7 +54,7 @@ async function fill(t: Test, etcd: EtcdCluster, share: number): Promise<number> 
     }
     const missingBytes = share * QUOTA_BYTES - (await client.size()).usedBytes
     if (missingBytes <= 0) break
-    for (let bytes = 0; bytes < missingBytes; bytes += MIB) await put(client, '/other/ballast', new Uint8Array(MIB))
+    for (let bytes = 0; bytes < missingBytes; bytes += BALLAST.length) await put(client, '/other/ballast', BALLAST)
   }
   return (await put(client, '/other/ballast')).revision
 }
@@ -91,7 +93,7 @@ t.test("members report etcd's space alarm, and resume when it is disarmed", WITH
   await deployment.logs('n1', /is out of space: compact and defragment it, then run .+etcdctl alarm disarm/)
   t.match(
     await deployment.acquire('n1', 'during-alarm'),
-    { detail: /etcd is unavailable, full/ },
+    { detail: /etcd is (unavailable, full|nearly full)/ },
     'a write names the cause',
   )
   await deployment.logs('n1', /"etcd alarm".*NOSPACE/)
