@@ -118,5 +118,8 @@ export const SEQUENCE_FORMAT = 6
 /** Lets a session acknowledge replies without a request, and exempt the record of a long wait from its ack mark. */
 export const ACKNOWLEDGE_FORMAT = 6
 
+/** Lets a server move to etcd as the same cluster. Older versions know neither its marks nor when to join it. */
+export const ETCD_IMPORT_FORMAT = 6
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

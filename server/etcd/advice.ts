@@ -10,8 +10,8 @@ export const RESUME_HELP =
 
 /** When keys are damaged, although members may still be running. */
 export const REBUILD_HELP =
-  'take a backup from a running member, or use "leasehold recover quorum" on a stopped one, and serve the result with a new --etcd-prefix'
+  'take a backup from a running member, or use "leasehold recover quorum" on a stopped one. Then stop all members, delete the old prefix, and serve the result with a new --etcd-prefix on every member'
 
 /** When the keys are in an etcd with another cluster id, and nothing is known to be lost. */
 export const MOVE_HELP =
-  'If etcd was moved, stop the old one, start every member with its data directory, and run "leasehold recover etcd"'
+  'If etcd was moved, stop the old one or delete its prefix, start every member with its data directory, and run "leasehold recover etcd"'

@@ -32,6 +32,10 @@ export interface ClusterValue {
   readonly etcdClusterId: string
   /** How often it was moved. Absent if never. */
   readonly moves?: number
+  /** Format 6: the last entry of the Raft server that it was imported from. */
+  readonly importIndex?: number
+  /** Format 6: identifies that import. Absent while the prefix is only reserved for it. */
+  readonly importId?: string
 }
 
 /** Whether a moved etcd has a member's last entry: `outcome` is `found` or `missing`. */
@@ -152,6 +156,10 @@ export function parseControl(keys: Keys, found: readonly KeyValue[]): Control {
   const leader = halted === null ? parse(leaderBytes, LEADER) : null
   return { cluster, leader, halted, end: read(keys.end, END), snapshot: read(keys.snapshot, SNAPSHOT), members, values }
 }
+
+/** Whether the keys are a server's import that has not appended an entry yet. No other member may join that. */
+export const awaitsImporter = ({ cluster, end }: Control): boolean =>
+  cluster?.importIndex !== undefined && (end === null || end.index <= cluster.importIndex)
 
 /** Explains why a data directory cannot be used with the keys under a prefix. */
 export function otherClusterError(

@@ -1,14 +1,10 @@
-/** Creates a cluster's keys in etcd: for a new cluster, or from a restored data directory. Both can be repeated. */
-import type { PeerId } from '@leasehold/protocol'
+/** Finds the cluster under the prefix, or creates its keys, after a survey of every endpoint. It can be repeated. */
 import { toReplicaEntry } from '../log/index.js'
 import type { Entry } from '../machine/index.js'
 import type { Comparison, Operation } from '../ports/index.js'
-import type { Store } from '../storage/index.js'
-import { type Control, EtcdClusterError, encodeValue, LAYOUT } from './control.js'
-import { confirmation } from './guarded-etcd.js'
+import { awaitsImporter, EtcdClusterError, encodeValue, LAYOUT } from './control.js'
 import { encodeRecord } from './records.js'
 import type { EtcdSession } from './session.js'
-import { uploadSnapshot } from './snapshots.js'
 import { describeViews, hasCluster, isOriginal, originalsOf, type Survey, surveyEtcd, type View } from './survey.js'
 
 const WAIT_MS = 200
@@ -16,7 +12,7 @@ const SURVEY_MS = 2_000
 const DISAGREEMENT = 'the endpoints belong to different clusters'
 const DISAGREEMENT_HELP = 'Rejoin the stray node to its etcd cluster, or remove it from --etcd'
 
-interface Waiting {
+export interface Waiting {
   readonly onWaiting: (what: string) => void
 }
 
@@ -25,33 +21,21 @@ export interface JoinOptions extends Waiting {
   readonly firstEntry: Entry | null
 }
 
-export interface ImportOptions extends Waiting {
-  readonly store: Store
-  readonly self: PeerId
-  /** Runs once the prefix is known to be usable, before anything is written. */
-  readonly onAccepted: () => Promise<void>
-}
+export const stoppedError = (): EtcdClusterError =>
+  new EtcdClusterError('the member stopped while it was connecting to etcd')
 
-const stoppedError = (): EtcdClusterError => new EtcdClusterError('the member stopped while it was connecting to etcd')
+export const allAbsent = ({ keys }: EtcdSession): Comparison[] => keys.all.map((range) => ({ ...range, value: null }))
 
-async function read(session: EtcdSession): Promise<{ control: Control; clusterId: string }> {
-  const result = await session.readControl(confirmation(session.keys))
-  if (result === null) throw stoppedError()
-  return result
-}
-
-const allAbsent = ({ keys }: EtcdSession): Comparison[] => keys.all.map((range) => ({ ...range, value: null }))
-
-const occupiedError = ({ keys }: EtcdSession): EtcdClusterError =>
+export const occupiedError = ({ keys }: EtcdSession): EtcdClusterError =>
   new EtcdClusterError(
     `etcd has keys under ${keys.prefix} that belong to no Leasehold cluster: choose another --etcd-prefix, or delete them`,
   )
 
 /** What a survey means: a result, a reason to wait, or that the prefix is the same everywhere and may be written. */
-type Verdict<T> = { readonly found: T } | { readonly waitingFor: string } | { readonly vacant: View }
+export type Verdict<T> = { readonly found: T } | { readonly waitingFor: string } | { readonly vacant: View }
 
 /** A write needs every node that is running to show the same etcd, with the same cluster or none. */
-function vacancy<T>({ views, refusal, damage }: Survey): Verdict<T> {
+export function vacancy<T>({ views, refusal, damage }: Survey): Verdict<T> {
   if (damage !== null) throw damage
   if (new Set(views.map(({ etcdClusterId, control }) => `${etcdClusterId}/${control.cluster?.clusterId}`)).size > 1)
     return { waitingFor: `${DISAGREEMENT}: ${describeViews(views)}. ${DISAGREEMENT_HELP}` }
@@ -61,7 +45,7 @@ function vacancy<T>({ views, refusal, damage }: Survey): Verdict<T> {
 }
 
 /** Surveys until `judge` has found something, or a vacancy that a wide survey confirms. It then pins that etcd. */
-async function awaitVerdict<T>(
+export async function awaitVerdict<T>(
   session: EtcdSession,
   { sought, judge, onWaiting }: { sought: (view: View) => boolean; judge: (survey: Survey) => Verdict<T> } & Waiting,
 ): Promise<Exclude<Verdict<T>, { waitingFor: string }>> {
@@ -89,12 +73,14 @@ function judgeJoin({ keys }: EtcdSession, survey: Survey, mayCreate: boolean): V
   const found = originals.length > 0 || !isComplete ? originals : survey.views.filter(hasCluster)
   const [clusterId, other] = new Set(found.map(({ control }) => control.cluster.clusterId))
   if (other !== undefined) return { waitingFor: `${DISAGREEMENT}: ${describeViews(found)}. ${DISAGREEMENT_HELP}` }
+  const unserved = { waitingFor: `waiting for another member to create or import a cluster under ${keys.prefix}` }
+  if (found.some(({ control }) => awaitsImporter(control))) return unserved
   if (clusterId !== undefined) return { found: clusterId }
   if (survey.damage !== null) throw survey.damage
   if (survey.views.some(hasCluster))
     return { waitingFor: `only a copy of a cluster is reachable: ${describeViews(survey.views)}. Check --etcd` }
   if (mayCreate && survey.views.every(({ control }) => control.cluster === null)) return vacancy(survey)
-  return { waitingFor: `waiting for another member to create or import a cluster under ${keys.prefix}` }
+  return unserved
 }
 
 /** Resolves with the id of the cluster under the prefix, which it creates if no endpoint has one. */
@@ -124,60 +110,4 @@ export async function findOrCreateCluster(session: EtcdSession, options: JoinOpt
     if (result?.succeeded) return cluster.clusterId
     if (result?.results[0]?.length === 0) throw occupiedError(session)
   }
-}
-
-/**
- * Makes a restored directory's state the cluster under the prefix, which must be empty, halted, copied from another
- * etcd or hold an incomplete import. `end` is written last, so no member joins before the snapshot is complete. Throws
- * EtcdClusterError.
- */
-export async function importCluster(
-  session: EtcdSession,
-  { store, self, onAccepted, onWaiting }: ImportOptions,
-): Promise<void> {
-  const { keys, limits, telemetry } = session
-  const { clusterId } = store.recovered.identity
-  const sought = (view: View): boolean => hasCluster(view) && view.control.cluster.clusterId === clusterId
-  const judge = (survey: Survey): Verdict<true> => (survey.views.some(sought) ? { found: true } : vacancy(survey))
-  if ('found' in (await awaitVerdict(session, { sought, judge, onWaiting }))) return onAccepted()
-  const { control, clusterId: etcdClusterId } = await read(session)
-  if (control.end !== null && control.cluster?.clusterId === clusterId) return onAccepted()
-  if (control.cluster?.etcdClusterId === etcdClusterId && control.end !== null && control.halted === null)
-    throw new EtcdClusterError(
-      `cannot import this restored directory: etcd already has cluster ${control.cluster.clusterId} under ${keys.prefix}. Choose another --etcd-prefix, or stop that cluster and delete its keys`,
-    )
-  await onAccepted()
-  const nonce = session.nonce()
-  const term = store.recovered.terms.at(-1)!.term
-  const leader = encodeValue({ peer: self, term, nonce })
-  const old = control.values.get(keys.leader) ?? null
-  const success: Operation[] = [
-    { kind: 'put', key: keys.cluster, value: encodeValue({ layout: LAYOUT, clusterId, etcdClusterId }) },
-    { kind: 'put', key: keys.leader, value: leader },
-    { kind: 'delete', key: keys.end },
-    { kind: 'delete', key: keys.snapshot },
-    { kind: 'delete', key: keys.move },
-    ...[keys.members, keys.log, keys.parts, keys.snapshots].map((range) => ({ kind: 'delete' as const, ...range })),
-  ]
-  const unchanged = [
-    { key: keys.cluster, value: control.cluster?.stored ?? null },
-    { key: keys.leader, value: old },
-    { key: keys.end, value: control.end?.stored ?? null },
-  ]
-  await session.transact({ compare: control.cluster === null ? allAbsent(session) : unchanged, success })
-  const snapshot = await store.snapshot(limits.snapshotEvents)
-  const end = { index: snapshot.head.index, term, nonce, logBytes: 0 }
-  telemetry.log('info', 'importing into etcd', { prefix: keys.prefix, rows: snapshot.head.rows })
-  const written = await uploadSnapshot(session, {
-    snapshot,
-    folder: keys.snapshotFolder(term, 0),
-    end,
-    current: null,
-    leader,
-    wanted: () => true,
-    atSwitch: [{ kind: 'put', key: keys.end, value: encodeValue(end) }],
-  })
-  if (written !== null) return
-  if ((await read(session)).control.cluster === null) throw occupiedError(session)
-  throw new EtcdClusterError(`another member has created or imported a cluster under ${keys.prefix} at the same time`)
 }

@@ -1,7 +1,15 @@
 /** The etcd engine: a `ReplicatedLog` whose entries are stored in an operator's etcd. */
 export { EtcdClusterError } from './control.js'
-export { findOrCreateCluster, importCluster } from './create-cluster.js'
+export { findOrCreateCluster } from './create-cluster.js'
 export { EtcdLog } from './etcd-log.js'
+export {
+  type ImportSource,
+  type ImportTarget,
+  importRestored,
+  importServer,
+  NOTHING_MOVED,
+  reservePrefix,
+} from './import-cluster.js'
 export { Keys } from './keys.js'
 export { ETCD_LIMITS, type EtcdLimits } from './limits.js'
 export { type MoveReport, resumeAfterMove } from './move.js'

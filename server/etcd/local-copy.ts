@@ -17,13 +17,14 @@ import {
 import { type Clock, silent, type Telemetry } from '../ports/index.js'
 import type { IncomingSnapshot, Recovered, Store } from '../storage/index.js'
 import type { Leadership, LogPosition } from './control.js'
-import { ProgressLog } from './history/progress-log.js'
+import { ProgressLog } from './progress-log.js'
 import type { LogRecord } from './records.js'
 
 /** The nonce of an empty log, and of a directory that has not recorded one. It matches any nonce. */
 const UNKNOWN_NONCE = ''
 
-function positionOf({ lastIndex, terms, hardState }: Recovered): LogPosition {
+/** Where a directory's log ends. */
+export function positionOf({ lastIndex, terms, hardState }: Recovered): LogPosition {
   const lastTerm = terms.at(-1)?.term ?? 0
   const nonce = hardState.term === lastTerm ? (hardState.votedFor ?? UNKNOWN_NONCE) : UNKNOWN_NONCE
   return { index: lastIndex, term: lastTerm, nonce }
@@ -136,7 +137,7 @@ export class LocalCopy {
     const progress = new ProgressLog(telemetry, 'archiving history', () => this.#clock.monotonicMs())
     if (!this.#closed)
       await this.#store.archiveHistory((seq) => {
-        progress.report(this.#store.history.last - seq)
+        progress.report({ eventsLeft: this.#store.history.last - seq })
         this.flush()
       })
   }

@@ -75,7 +75,9 @@ export interface MoveReport {
 }
 
 const lossError = (reason: string): EtcdClusterError =>
-  new EtcdClusterError(`cannot resume without loss: ${reason}. Return to the old etcd, or ${RESUME_HELP}`)
+  new EtcdClusterError(
+    `cannot resume without loss: ${reason}. Return to the old etcd if it still has the prefix, or ${RESUME_HELP}`,
+  )
 
 const mayOmit = ({ leader, members }: Pick<Control, 'leader' | 'members'>, name: string): boolean =>
   members.get(name)?.stopped === true && members.get(name)?.peer !== leader?.peer

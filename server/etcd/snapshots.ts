@@ -21,6 +21,8 @@ export interface SnapshotUpload {
   /** The value that `leader` must keep. */
   readonly leader: Uint8Array
   readonly wanted: () => boolean
+  /** Receives the bytes written so far. */
+  readonly onProgress?: (bytes: number) => void
   /** Also executed by the switch. */
   readonly atSwitch?: readonly Operation[]
 }
@@ -40,7 +42,7 @@ function obsoleteRanges(keys: Keys, previous: SnapshotValue | null): readonly Ke
 /** Returns the snapshot's new value, or null if the leader or the current snapshot changed. Closes the snapshot. */
 export async function uploadSnapshot(
   session: EtcdSession,
-  { snapshot, folder, end, current, leader, wanted, atSwitch = [] }: SnapshotUpload,
+  { snapshot, folder, end, current, leader, wanted, onProgress, atSwitch = [] }: SnapshotUpload,
 ): Promise<Stored<SnapshotValue> | null> {
   const { keys } = session
   const chunks = keys.chunksOf(folder)
@@ -61,6 +63,7 @@ export async function uploadSnapshot(
       const result = await write({ kind: 'put', key: keys.numbered(chunks.key, count++), value: Buffer.from(chunk) })
       if (result?.succeeded !== true) return null
       bytes += chunk.length
+      onProgress?.(bytes)
     }
     const { index, term } = snapshot.head
     const value = withBytes({ index, term, nonce: end.nonce, logBytes: end.logBytes, folder, bytes })

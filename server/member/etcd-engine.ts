@@ -13,6 +13,8 @@ import { type EtcdMemberOptions, joinEtcdCluster, openEtcdLog } from './etcd-lif
 
 export interface EtcdSettings extends GrpcEtcdOptions, SpaceOptions {
   readonly prefix: string
+  /** `--etcd-import`. */
+  readonly mayImport?: boolean
 }
 
 const CATCHING_UP = 'connecting to etcd and catching up'

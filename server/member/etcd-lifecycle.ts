@@ -1,14 +1,16 @@
 /**
  * Takes a member on etcd from any data directory to a running log. An empty directory joins the cluster under the
- * prefix, or creates it. A restored directory that has never served is imported. All I/O goes through ports.
+ * prefix, or creates it. A restored directory that has never served is imported, and so is a Raft server's with
+ * `--etcd-import`. All I/O goes through ports.
  */
 import { peerIdOf } from '@leasehold/protocol'
-import { EtcdLog, type EtcdSession, findOrCreateCluster, importCluster, type SpaceOptions } from '../etcd/index.js'
+import { EtcdLog, type EtcdSession, findOrCreateCluster, importRestored, type SpaceOptions } from '../etcd/index.js'
 import { bootstrapEntry, type Machine } from '../machine/index.js'
 import type { Disk, Random, Transport } from '../ports/index.js'
 import { bootstrapDirectory, RESTORED_NONCE, type Store } from '../storage/index.js'
 import { ensureDirectoryId, initialConfiguration } from './bootstrap.js'
-import { isOnEtcd, markAsOnEtcd } from './engine-file.js'
+import { markAsOnEtcd, readEngineMark } from './engine-file.js'
+import { beginImport, resumeImport } from './etcd-import.js'
 import { PeeringError } from './peering.js'
 
 export interface EtcdMemberOptions extends SpaceOptions {
@@ -19,6 +21,8 @@ export interface EtcdMemberOptions extends SpaceOptions {
   readonly address: string
   /** False: never create a cluster (`--bootstrap never`). */
   readonly mayBootstrap?: boolean
+  /** `--etcd-import`: import the directory if it is a Raft server's, and never create a cluster. */
+  readonly mayImport?: boolean
   readonly random: Random
   readonly onWaiting: (what: string) => void
   readonly fatal: (error: Error) => void
@@ -29,13 +33,14 @@ export async function joinEtcdCluster(options: EtcdMemberOptions): Promise<void>
   const { session, disk, memberId, address, random, onWaiting } = options
   const directoryId = await ensureDirectoryId(disk, memberId, random)
   const configuration = initialConfiguration([peerIdOf(memberId, directoryId)], new Map([[memberId, address]]))
-  const firstEntry = options.mayBootstrap === false ? null : bootstrapEntry(configuration)
+  const mayCreate = options.mayBootstrap !== false && options.mayImport !== true
+  const firstEntry = mayCreate ? bootstrapEntry(configuration) : null
   const clusterId = await findOrCreateCluster(session, { firstEntry, onWaiting })
   await markAsOnEtcd(disk, directoryId)
   await bootstrapDirectory(disk, { clusterId, memberId, directoryId })
 }
 
-/** Throws PeeringError if the directory belongs to a Raft cluster, and EtcdClusterError if it cannot be imported. */
+/** Throws PeeringError or EtcdClusterError if the directory belongs to a Raft cluster, and cannot be imported. */
 export async function openEtcdLog(
   options: EtcdMemberOptions,
   store: Store,
@@ -47,17 +52,17 @@ export async function openEtcdLog(
   const placeholder = machine.members.some(({ id, nonce }) => id === memberId && nonce === RESTORED_NONCE)
   const self = peerIdOf(memberId, identity.directoryId)
   // Only the directory that a restore created qualifies, not one that has loaded its state from etcd.
-  if (placeholder && checkpointIndex === lastIndex && machine.configuration?.voters.join() === self)
-    await importCluster(session, {
-      ...options,
-      store,
-      self,
-      onAccepted: () => markAsOnEtcd(disk, identity.directoryId),
-    })
-  else if (!(await isOnEtcd(disk, identity.directoryId)))
+  const isRestored = placeholder && checkpointIndex === lastIndex && machine.configuration?.voters.join() === self
+  const source = { ...options, store, self }
+  const mark = await readEngineMark(disk, identity.directoryId)
+  if (mark.state === 'importing') await resumeImport(source, mark.target)
+  else if (isRestored && mark.state !== 'imported')
+    await importRestored(session, source, () => markAsOnEtcd(disk, identity.directoryId))
+  else if (mark.state === 'unmarked' && options.mayImport === true) await beginImport(source, machine)
+  else if (mark.state === 'unmarked')
     throw new PeeringError(
-      'this directory belongs to a cluster with built-in Raft: to move that cluster to etcd, take a backup, ' +
-        'restore it into a new directory, and start that one with --etcd',
+      'this directory belongs to a cluster with built-in Raft. To move that cluster to etcd, start its only member ' +
+        'with --etcd-import. To add a member to a cluster on etcd, start it with an empty directory',
     )
   return new EtcdLog({ ...options, store, transport })
 }

@@ -18,7 +18,7 @@ import {
 } from './bootstrap.js'
 import { createPeerPort, executeForwardedChange, isForwardedChange } from './change-forwarding.js'
 import type { Engine, EngineOptions } from './engine.js'
-import { isOnEtcd } from './engine-file.js'
+import { CANCEL_HELP, readEngineMark } from './engine-file.js'
 import { PeeringError } from './peering.js'
 import { assertNoRecordedConflict, SecondClusterGuard } from './second-cluster-guard.js'
 
@@ -57,7 +57,12 @@ export class RaftEngine implements Engine {
 
   async createLog(store: Store, machine: Machine): Promise<ReplicatedLog> {
     const { disk, clock, random, telemetry, fatal, electionTimeoutMs } = this.#options
-    if (await isOnEtcd(disk, store.recovered.identity.directoryId))
+    const mark = await readEngineMark(disk, store.recovered.identity.directoryId)
+    if (mark.state === 'importing')
+      throw new PeeringError(
+        `this directory is being imported into etcd: to finish that, start it with --etcd ${mark.target.endpoint} --etcd-prefix ${mark.target.prefix}. ${CANCEL_HELP}`,
+      )
+    if (mark.state !== 'unmarked')
       throw new PeeringError(
         'this directory belongs to a cluster on etcd: start it with --etcd, or move the cluster with a backup',
       )

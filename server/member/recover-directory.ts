@@ -20,6 +20,7 @@ import {
   SWITCHING_FILE,
   VOLUME_NAME,
 } from '../storage/index.js'
+import { wasImported } from './engine-file.js'
 
 /** The errors that indicate damage. Any other error is rethrown. */
 const RECOVERABLE: ReadonlySet<StorageErrorCode> = new Set<StorageErrorCode>([
@@ -43,11 +44,13 @@ export interface Recovery {
   readonly damagedPath: string
 }
 
-/** Throws StorageError if the directory is undamaged, or if nothing in it can be saved. */
+/** Throws StorageError if the directory is undamaged, has moved to etcd, or if nothing in it can be saved. */
 export async function recoverDirectory(path: string, options: RecoverOptions): Promise<Recovery> {
   const interrupted = await readFile(join(path, SWITCHING_FILE), 'utf8').catch(() => null)
   if (interrupted !== null) return { report: null, damagedPath: await finishSwitch(path, interrupted.trim()) }
   await expectDamage(path, options)
+  // The result would start with the server's old command line, beside the cluster in etcd.
+  if (await wasImported(new LevelDisk(path))) throw new StorageError('ON_ETCD', 'This server has moved to etcd.')
   const copy = join(path, WORK.copy)
   const fresh = join(path, WORK.fresh)
   await rm(copy, { recursive: true, force: true })

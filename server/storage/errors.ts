@@ -23,6 +23,8 @@ const ADVICE = {
   BAD_COPY: 'Use an intact copy, or a different backup.',
   NOT_ALONE:
     'Remove it from the cluster and add it again with an empty directory; it will catch up from the others. If a majority is permanently lost, run `leasehold recover quorum` on the most up-to-date directory.',
+  ON_ETCD:
+    'Start the member with an empty directory; it loads the state from etcd. Only if etcd has lost that too: stop all members, delete the file "import-target" in this directory, and run the command again.',
   NOTHING_LOST: 'There is nothing to recover: start the server.',
 } as const
 

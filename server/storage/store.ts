@@ -36,7 +36,7 @@ export interface Recovered {
 }
 
 export interface Store {
-  /** As of opening, or of the last snapshot that was installed. */
+  /** As of opening, of `checkpointLog`, or of the last snapshot that was installed. */
   readonly recovered: Recovered
   /** Number of the last durable batch. */
   readonly flushes: number
@@ -81,6 +81,11 @@ export interface Store {
    * flight. On failure it calls `StoreOptions.fatal` instead of `done`, and the process must exit.
    */
   flush(done: () => void): void
+  /**
+   * Before the store is in use: flushes a checkpoint of the whole recovered log, which the caller has applied to the
+   * tables, staging its events. `recovered` is then what opening would return. On failure it never settles, as `flush`.
+   */
+  checkpointLog(): Promise<void>
 
   /**
    * Reads a page of events, including staged ones, optionally filtered by name or prefix. A page ends at a gap. Throws

@@ -284,6 +284,14 @@ export class VolumeStore implements Store {
     this.#inFlight.then(finish, (error: Error) => this.#fail(error))
   }
 
+  async checkpointLog(): Promise<void> {
+    const { checkpointIndex, lastIndex, lastTimeMs } = this.#recovered
+    if (checkpointIndex === lastIndex) return
+    this.stageCheckpoint(lastIndex, lastTimeMs)
+    await new Promise<void>((resolve) => this.flush(resolve))
+    this.#recovered = { ...this.#recovered, checkpointIndex: lastIndex, flushes: this.#syncedFlush }
+  }
+
   /** Advances the flush number and adds the superblock to the batch. */
   #putSuperblock(batch: VolumeBatch, live: number, superblock: Superblock): void {
     superblock.flush += 1

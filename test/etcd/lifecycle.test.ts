@@ -2,14 +2,12 @@
 import { ERRORS, LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import type { MemoryDisk } from '@leasehold/server/storage'
-import { STANDALONE } from '#server/member/peering.js'
-import { RaftEngine } from '#server/member/raft-engine.js'
 import t, { containing, type Test } from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import { virtualNetwork } from '../support/memory-cluster.js'
 import { raftEngine } from '../support/memory-member.js'
 import { acquireMany, Cluster, type Member } from './support/cluster.js'
-import { FREQUENT_SNAPSHOTS } from './support/engines.js'
+import { FREQUENT_SNAPSHOTS, standaloneEngine } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
@@ -323,19 +321,7 @@ t.test('a directory is rejected by the other engine, and by another cluster', as
   await (await cluster.start(1)).leader.stop()
   t.match(await launchOn(cluster, onEtcdBefore.disk, 'n1').exited(), /but etcd has cluster \w+ under/)
   t.notOk(cluster.read('/second/control/leader')!.halted)
-  const responder = { setStatus: () => {}, open: async () => {} }
-  const standalone = new Cluster({
-    engine(ports, member) {
-      const engine = new RaftEngine({
-        ...ports,
-        responder,
-        peerListener: null,
-        peering: STANDALONE,
-        authenticated: false,
-      })
-      return { ...raftEngine(ports, member, 1), createLog: (store, machine) => engine.createLog(store, machine) }
-    },
-  })
+  const standalone = new Cluster({ engine: standaloneEngine })
   t.match(await launchOn(standalone, onEtcdBefore.disk).exited(), /belongs to a cluster on etcd/)
 })
 

@@ -8,6 +8,7 @@ import { tokenOf } from '../support/replies.js'
 import type { EtcdModel } from './model/index.js'
 import { acquireMany } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
+import { beforeImport, IMPORT, launch, outcomeOf } from './support/import.js'
 import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 import { recoverQuorum } from './support/restore.js'
 
@@ -175,4 +176,19 @@ t.test('a member that was replaced just before the move can be left out, but no 
   t.strictSame((await recover(replaced.name))?.confirmedBy, [leader.name, crashed.name].sort())
   await cluster.settled()
   t.strictSame(await leader.held(['kept']), ['kept'])
+})
+
+t.test('an imported server follows a move of etcd, and its flag imports nothing into the copy', async (t) => {
+  const { cluster, server } = await beforeImport(t)
+  await outcomeOf(server, null)
+  await server.acquire('on Raft')
+  await server.stop()
+  await outcomeOf(server, IMPORT)
+  await server.acquire('on etcd')
+  await server.stop()
+  cluster.etcd.restore(cluster.etcd.save(), 'beef')
+  launch(server, IMPORT)
+  t.strictSame((await recoverEtcd(cluster))?.confirmedBy, ['n1'])
+  await cluster.start(1)
+  for (const member of cluster.members) t.strictSame(await member.held(['on Raft', 'on etcd']), ['on Raft', 'on etcd'])
 })

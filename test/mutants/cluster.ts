@@ -34,6 +34,7 @@ export const clusterMutants: readonly Mutant[] = [
     name: 'bootstrap: a conflicting cluster serves again after a restart',
     violates: 'a one-member cluster that another cluster has claimed stays stopped',
     find: 'await assertNoRecordedConflict(disk)',
+    inFileWith: 'class RaftEngine',
     replace: 'void assertNoRecordedConflict',
     tests: ['test/member/second-cluster.test.ts'],
   },

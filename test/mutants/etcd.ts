@@ -45,4 +45,26 @@ export const etcdMutants: readonly Mutant[] = [
     replace: 'nextTokenFloor(0, 0)',
     tests: ['test/etcd/lifecycle.test.ts'],
   },
+  {
+    name: 'etcd: a server is marked as importing only after its upload',
+    violates: 'a directory whose import has begun neither serves with Raft nor is imported elsewhere',
+    find: 'await markAsImporting(disk, store.recovered.identity.directoryId, target)',
+    replace:
+      'await importServer(session, server, target, CANCEL_HELP); await markAsImporting(disk, store.recovered.identity.directoryId, target)',
+    tests: ['test/etcd/import-crash.long.ts'],
+  },
+  {
+    name: 'etcd: a server is marked as done before its upload',
+    violates: 'an import that is killed at any step can be repeated',
+    find: 'await importServer(session, server, target, CANCEL_HELP)',
+    replace: 'await markAsOnEtcd(disk, directoryId); await importServer(session, server, target, CANCEL_HELP)',
+    tests: ['test/etcd/import-crash.long.ts'],
+  },
+  {
+    name: 'etcd: a member joins an import that is not marked as done',
+    violates: 'nothing is served from etcd while the import can be canceled or repeated',
+    find: 'found.some(({ control }) => awaitsImporter(control))',
+    replace: 'found.some(({ control }) => awaitsImporter(control) && control.end === null)',
+    tests: ['test/etcd/import-crash.long.ts'],
+  },
 ]

@@ -43,12 +43,17 @@ export const etcdFlags = {
     min: 1_048_576,
     value: 'BYTES',
     env: 'LEASEHOLD_ETCD_QUOTA_BYTES',
-    help: "etcd's --quota-backend-bytes; Leasehold stops writing before it is reached (default: what etcd 3.6 reports, otherwise 2 GiB)",
+    help: "etcd's --quota-backend-bytes; Leasehold stops writing before it is reached (default: what etcd reports, otherwise 2 GiB)",
   },
   'etcd-compact': {
     type: 'boolean',
     env: 'LEASEHOLD_ETCD_COMPACT',
     help: "compact etcd's history every few seconds; only for an etcd that no other program uses",
+  },
+  'etcd-import': {
+    type: 'boolean',
+    env: 'LEASEHOLD_ETCD_IMPORT',
+    help: "move this server, a Raft cluster's only member, to etcd as the same cluster; fencing tokens then need 64 bits. An empty directory waits to join, and one on etcd ignores it",
   },
 } as const
 
@@ -79,6 +84,7 @@ export function toEtcdSettings(settings: EtcdFlagSettings): { readonly etcd?: Et
     user: settings['etcd-user'],
     passwordFile: settings['etcd-password-file'],
     compact: settings['etcd-compact'] ?? false,
+    ...(settings['etcd-import'] === true && { mayImport: true }),
     ...(timeout !== undefined && { timeoutMs: parseDuration(timeout) }),
     ...(quotaBytes !== undefined && { quotaBytes }),
   }

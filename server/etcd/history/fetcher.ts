@@ -19,9 +19,9 @@ import {
   type Store,
   subtractRanges,
 } from '../../storage/index.js'
+import { ProgressLog } from '../progress-log.js'
 import type { EtcdSession } from '../session.js'
 import { decodeHistoryMessage, encodeHistoryMessage, HISTORY_MESSAGE, type HistoryMessage } from './messages.js'
-import { ProgressLog } from './progress-log.js'
 import { HistoryProvider } from './provider.js'
 
 export const FETCH_LIMITS = {
@@ -221,7 +221,7 @@ export class HistoryFetcher {
       source.refused = joinRanges([...source.refused, refused].sort((a, b) => a.first - b.first))
       session.telemetry.log('warn', 'cannot fetch history', { from: source.peer, ...refused, reason: problem })
     }
-    this.#progress?.report(countEvents(store.history.gaps))
+    this.#progress?.report({ eventsLeft: countEvents(store.history.gaps) })
     this.#request()
   }
 

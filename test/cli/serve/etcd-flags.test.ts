@@ -38,6 +38,12 @@ t.test('--etcd accepts endpoints as people write them', async (t) => {
   t.same(etcdOf(['--etcd', 'a:1', '--etcd-ca', 'ca.crt'])?.endpoints, ['https://a:1'], 'a TLS flag implies https')
 })
 
+t.test('--etcd-import is off by default, and needs --etcd', async (t) => {
+  t.equal(etcdOf(['--etcd', 'a:1'])?.mayImport, undefined)
+  t.equal(etcdOf(['--etcd', 'a:1'], { LEASEHOLD_ETCD_IMPORT: 'true' })?.mayImport, true)
+  t.match(problems('--etcd-import'), /^--etcd-import needs --etcd/)
+})
+
 t.test('--etcd rejects other values, and never echoes a password', async (t) => {
   for (const text of [
     ' ',

@@ -4,7 +4,7 @@ import type { KeyRange, Transaction } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
 import type { Test } from 'tap'
 import { EtcdModel, type ModelClient } from '../model/index.js'
-import { Cluster, type Member } from './cluster.js'
+import { Cluster, type ClusterOptions, type Member } from './cluster.js'
 import { type EtcdSetup, etcdEngine } from './engines.js'
 
 export const KEYS = new Keys('/leasehold/')
@@ -15,12 +15,15 @@ export class ModelCluster extends Cluster {
   nodes: readonly EtcdModel[] = [this.etcd]
   /** Applies to processes that start from now on. */
   setup: Partial<EtcdSetup>
+  /** If set, processes that start from now on use this engine instead of etcd. */
+  raft: ClusterOptions['engine'] | null = null
   readonly #clients = new Map<Member, ModelClient>()
 
   constructor(setup: Partial<EtcdSetup> = {}, replica: Partial<ReplicaOptions> = {}) {
     super({
       replica,
       engine: (ports, member) => {
+        if (this.raft !== null) return this.raft(ports, member)
         const client = this.etcd.connect({
           name: member.name,
           nodes: this.nodes,

@@ -94,6 +94,9 @@ export class FakeStore implements Store {
   async markRolledBack(): Promise<never> {
     throw new Error('the fake store is never rolled back')
   }
+  async checkpointLog(): Promise<never> {
+    throw new Error('the fake store is never imported')
+  }
   async freeBytes(): Promise<number> {
     return Number.POSITIVE_INFINITY
   }

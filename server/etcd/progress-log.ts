@@ -1,5 +1,5 @@
-/** Logs how many events a long copy of history has left, at most once per interval. A short copy logs nothing. */
-import type { Telemetry } from '../../ports/index.js'
+/** Logs the progress of a long copy, at most once per interval. A short copy logs nothing. */
+import type { Telemetry } from '../ports/index.js'
 
 const INTERVAL_MS = 5_000
 
@@ -16,9 +16,9 @@ export class ProgressLog {
     this.#loggedMs = nowMs()
   }
 
-  report(eventsLeft: number): void {
+  report(fields: Readonly<Record<string, number>>): void {
     if (this.#nowMs() - this.#loggedMs < INTERVAL_MS) return
     this.#loggedMs = this.#nowMs()
-    this.#telemetry.log('info', this.#event, { eventsLeft })
+    this.#telemetry.log('info', this.#event, fields)
   }
 }
