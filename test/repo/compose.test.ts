@@ -1,49 +1,63 @@
-/** Checks compose.yaml: each member's settings are valid and consistent, and no port is published beyond loopback. */
+/** Checks the Compose files: the services' settings are valid and consistent, and no port is published beyond loopback. */
 import { readFileSync } from 'node:fs'
 import { commands, resolveSettings } from '@leasehold/server/cli'
-import t from '#tap'
+import t, { containing } from '#tap'
 import { inProcess, scratch } from '../support/process.js'
+import { CREATE, ETCD_NODES, MEMBERS, readComposeFile, readRepositoryFile, type Service } from './compose-file.js'
 
-const text = readFileSync(new URL('../../../compose.yaml', import.meta.url), 'utf8')
 const serve = commands.find(({ name }) => name === 'serve')!
-/** Each service's lines, by name. Lists are written as JSON on one line. */
-const services = new Map(
-  [...text.matchAll(/^ {2}(n\d):\n((?: {4}.*\n)+)/gm)].map(([, name = '', lines = '']) => [name, lines]),
-)
-const list = (name: string, key: string): string[] =>
-  JSON.parse(new RegExp(`^ {4}${key}: (\\[.*\\])$`, 'm').exec(services.get(name)!)![1]!) as string[]
-const env = Object.fromEntries(
-  [...text.matchAll(/^ {4}(LEASEHOLD_\w+): (.*)$/gm)].map(([, name, value]) => [name, value]),
-)
+const settingsOf = ({ command, environment }: Service) =>
+  resolveSettings(serve, command.slice(1), environment!).settings
+const [onRaft, onEtcd] = [readComposeFile('compose.yaml'), readComposeFile('compose.etcd.yaml')]
 
-t.test('the keys service creates every file that the members refer to', async (t) => {
-  const folder = scratch(t)
-  const [, args] = /^ {2}keys:\n.*\n {4}command: (.*)\n {4}volumes: \["keys:\/data"\]$/m.exec(text)!
-  t.match(await inProcess(JSON.parse(args!.replace('/data', folder))), { code: 0 })
-  t.equal(Object.keys(env).length, 7)
-  for (const path of Object.values<string>(env)) t.not(readFileSync(path.replace('/keys', folder)).length, 0, path)
-})
-
-t.test('each of the three members has valid settings and its own name', async (t) => {
-  t.same([...services.keys()], ['n1', 'n2', 'n3'])
-  const lists = [...services.keys()].map((name) => {
-    const { settings } = resolveSettings(serve, list(name, 'command').slice(1), env)
-    t.same([settings.name, settings.data, settings.insecure], [name, '/data', false])
-    t.match(services.get(name), /^ {4}<<: \*member$/m)
-    return settings.cluster
+for (const { name: project, services, volumes } of [onRaft, onEtcd]) {
+  t.test(`${project}: the keys service creates every file that the members refer to`, async (t) => {
+    const folder = scratch(t)
+    t.same(services.keys!.volumes, ['keys:/data'])
+    t.match(await inProcess(services.keys!.command.map((word) => word.replace('/data', folder))), { code: 0 })
+    const paths = Object.values(services.n1!.environment!).filter((value) => value.startsWith('/'))
+    t.equal(new Set(paths).size, 4)
+    for (const path of paths) t.not(readFileSync(path.replace('/keys', folder)).length, 0, path)
   })
-  t.equal(new Set(lists).size, 1, 'the same list for all')
-  t.equal(lists[0], 'n1=n1:7421,n2=n2:7421,n3=n3:7421')
+
+  t.test(`${project}: each member has its own name, published loopback port and volume`, async (t) => {
+    for (const [at, name] of MEMBERS.entries()) {
+      const service = services[name]!
+      const published = `127.0.0.1:${7420 + 10 * at}`
+      t.match(settingsOf(service), { name, data: '/data', insecure: false, advertise: `https://${published}` })
+      t.same(service.environment, services.n1!.environment)
+      t.same([service.ports, service.volumes], [[`${published}:7420`], [`${name}:/data`, 'keys:/keys:ro']])
+    }
+    t.same(Object.keys(volumes).sort(), Object.keys(services).sort())
+  })
+}
+
+t.test('on Raft, all members have the same list', async (t) => {
+  for (const name of MEMBERS) t.equal(settingsOf(onRaft.services[name]!).cluster, 'n1=n1:7421,n2=n2:7421,n3=n3:7421')
 })
 
-t.test('each member advertises its published loopback port and keeps its data in a volume', async (t) => {
-  for (const name of services.keys()) {
-    const [port] = list(name, 'ports')
-    const [host, outside, inside] = port!.split(':')
-    const { settings } = resolveSettings(serve, list(name, 'command').slice(1), env)
-    t.equal(settings.advertise, `https://${host}:${outside}`)
-    t.same([host, inside], ['127.0.0.1', '7420'])
-    t.same(list(name, 'volumes'), [`${name}:/data`, 'keys:/keys:ro'])
-    t.match(text, new RegExp(`^volumes:\\n(?: {2}n\\d:\\n)* {2}${name}:$`, 'm'))
+t.test('etcd is pinned, persistent, compacted and private, and the members know its quota', async (t) => {
+  const { name: project, services, networks } = onEtcd
+  t.not(project, onRaft.name, 'the two files share no volumes')
+  t.same(networks, { etcd: { internal: true } })
+  for (const name of ETCD_NODES) {
+    const { image, environment: env = {}, volumes, ports, networks } = services[name]!
+    t.match(image, /:v\d+\.\d+\.\d+$/)
+    t.same([volumes, networks, ports], [[`${name}:${env.ETCD_DATA_DIR}`], ['etcd'], undefined])
+    t.match(env, { ETCD_AUTO_COMPACTION_MODE: 'periodic', ETCD_AUTO_COMPACTION_RETENTION: /^\d+m$/ })
+    t.equal(settingsOf(services.n1!)['etcd-quota-bytes'], Number(env.ETCD_QUOTA_BACKEND_BYTES))
   }
+  for (const name of MEMBERS) t.same(services[name]!.networks, ['default', 'etcd'])
+})
+
+t.test('on etcd, only the documented variables allow a new cluster', async (t) => {
+  const modes = ({ services }: typeof onEtcd) => [
+    ...ETCD_NODES.map((name) => services[name]!.environment!.ETCD_INITIAL_CLUSTER_STATE),
+    ...MEMBERS.map((name) => settingsOf(services[name]!).bootstrap),
+  ]
+  t.same(modes(onEtcd), ['existing', 'existing', 'existing', 'never', 'never', 'never'])
+  t.same(modes(readComposeFile('compose.etcd.yaml', CREATE)), ['new', 'new', 'new', 'auto', 'auto', 'auto'])
+  const assignments = Object.entries(CREATE).map((entry) => entry.join('='))
+  for (const path of ['compose.etcd.yaml', 'docs/operations/install.md'])
+    t.match(readRepositoryFile(path), containing(`${assignments.join(' ')} docker compose up --build --wait`), path)
 })
