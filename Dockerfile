@@ -1,5 +1,5 @@
 # The image of one member. The first stage compiles, the second installs runtime dependencies, and the last has neither
-# compiler nor cache. A test runs these steps without a container engine, so every RUN must stay within its WORKDIR.
+# compiler nor cache. docs/operations/install.md describes the image, and how it is tested.
 
 FROM node:24-slim AS build
 WORKDIR /app
@@ -41,6 +41,7 @@ COPY --from=build /app/client/dist client/dist
 # Replaces the compiled command with its bundle.
 COPY --from=build /app/dist/cli server/dist/cli
 COPY LICENSE ./
+RUN ln -s /app/server/bin/leasehold.mjs /usr/local/bin/leasehold
 COPY --from=build --chown=1000:1000 /app/data /data
 # The user `node`, by number: Kubernetes cannot verify runAsNonRoot for a name.
 USER 1000:1000

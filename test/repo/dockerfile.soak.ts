@@ -1,110 +1,86 @@
-/** Runs the Dockerfile in a scratch folder, and checks that the server in its last stage starts, serves and stops. */
-
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
-import { existsSync, readFileSync } from 'node:fs'
+/** Builds the Dockerfile with buildah, and runs the image. docs/operations/install.md lists what this covers. */
+import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
-import t from '#tap'
+import { NetworkNamespaces } from '#bench/system/network.js'
+import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
-import { build, type Image, ignored, parseDockerfile } from './dockerfile.js'
-
-const root = join(import.meta.dirname, '..', '..', '..')
-const instructions = parseDockerfile(readFileSync(join(root, 'Dockerfile'), 'utf8'))
-const dockerignore = readFileSync(join(root, '.dockerignore'), 'utf8')
-const CLOSE_LIMIT_MS = 10_000
-
-/** Starts the image's command with its data in the scratch folder, on a free loopback port. */
-function start(image: Image, data: string, ...flags: string[]): ChildProcess {
-  const [program, ...args] = [...image.entrypoint, ...image.cmd, ...flags].map((word) => {
-    return word === '/data' ? data : word.replace(/^0\.0\.0\.0:\d+$/, '127.0.0.1:0')
-  })
-  return spawn(program === 'node' ? process.execPath : program!, args, {
-    cwd: join(image.root, image.workdir),
-    env: { ...process.env, ...image.env },
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
-}
-
-/** Reads the URL from the server's `serving` log event. */
-async function urlOf(server: ChildProcess): Promise<string> {
-  for await (const line of createInterface({ input: server.stdout! })) {
-    const url = /"event":"serving","url":"([^"]+)"/.exec(line)?.[1]
-    if (url !== undefined) return url
-  }
-  throw new Error('the server ended before it served')
-}
-
-/** Runs the image's health check against `url` and returns its exit code. */
-function healthOf(image: Image, url: string): number | null {
-  const [program, ...args] = image.healthcheck.map((word) => word.replace('http://127.0.0.1:7420', url))
-  return spawnSync(program === 'node' ? process.execPath : program!, args, { timeout: CLOSE_LIMIT_MS }).status
-}
+import { waitFor } from '../support/until.js'
+import { baseRootFolder } from './base-image.js'
+import { Image, imageUnavailable } from './image.js'
 
 const skip = etcdMissing()
 
-t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { timeout: 900_000 }, async (t) => {
-  // Outside the repository: inside it, Node would find a package that the image lacks in a parent folder.
-  const folder = scratch(t)
-  const image = build(instructions, {
-    context: root,
-    dockerignore,
-    scratch: folder,
-    // Reuses the packages that `npm ci` has just cached.
-    env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
-  })
-  t.equal(image.user, '1000:1000', 'the server does not run as root, and Kubernetes can verify that')
-  t.same(image.volumes, ['/data'])
-  t.ok(existsSync(join(image.root, 'data')), 'the volume has an owner')
-  t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')
-  t.notOk(existsSync(join(image.root, 'app/test')), 'the image has no tests')
-
-  const server = start(image, join(folder, 'state'))
-  t.teardown(() => server.kill('SIGKILL'))
-  const url = await urlOf(server)
-  t.equal(healthOf(image, url), 0, 'healthy')
-  for (const file of ['', 'main.js', 'licenses.txt'])
-    t.equal((await fetch(`${url}/console/${file}`)).status, 200, `it serves /console/${file}`)
-  server.kill('SIGTERM')
-  const [code] = await once(server, 'exit', { signal: AbortSignal.timeout(CLOSE_LIMIT_MS) })
-  t.equal(code, 0)
-  t.equal(healthOf(image, url), 1, 'a server that is gone is not healthy')
-
-  await t.test('it also runs on etcd', { skip }, async (t) => {
-    const etcd = await EtcdCluster.start()
-    t.teardown(() => etcd.close())
-    const member = start(image, join(folder, 'on-etcd'), '--etcd', etcd.endpoints.join())
-    t.teardown(() => member.kill('SIGKILL'))
-    t.match(await (await fetch(`${await urlOf(member)}/v1/cluster`)).json(), { engine: 'etcd', leader: 'n1' })
-  })
-})
-
-t.test('unsupported and invalid instructions are rejected', async (t) => {
-  const options = { context: root, dockerignore, scratch: scratch(t), env: {} }
-  const buildText = (text: string) => build(parseDockerfile(text), options)
-  t.throws(() => buildText('COPY a b'), /COPY comes before any FROM/)
-  t.throws(() => buildText('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not supported/)
-  t.throws(() => buildText('FROM x\nCOPY nothing-here ./'), /line 2: there is no nothing-here/)
-  t.throws(() => buildText('FROM x\nCOPY --from=other a b'), /no stage is named other/)
-  t.throws(() => buildText('FROM x\nCOPY test test'), /\.dockerignore leaves out test/)
-  t.throws(() => buildText('FROM x\nRUN touch /etc/x'), /RUN leaves its WORKDIR/)
-  t.throws(() => buildText('FROM x\n# why\nRUN exit \\\n  3'), /line 3: exit 3 exited with 3/)
-  t.throws(() => buildText(''), /there is no stage/)
-  t.throws(() => parseDockerfile('FROM'), /line 1 is not an instruction/)
-})
-
-t.test('.dockerignore excludes build output and data, and keeps the sources', async (t) => {
-  for (const path of [
-    'node_modules',
-    'server/node_modules/x',
-    'server/dist/a.js',
-    'a.tsbuildinfo',
-    '.git/HEAD',
-    'data/x',
-  ]) {
-    t.ok(ignored(path, dockerignore), path)
+t.test('the image', { skip: imageUnavailable() ?? false, timeout: 1_800_000 }, async (t) => {
+  // The image's ports are fixed, so it gets a network of its own.
+  const network = new NetworkNamespaces(0)
+  t.teardown(() => network.close())
+  const prefix = ['nsenter', `--net=/run/netns/${network.hub}`]
+  const image = new Image({ base: await baseRootFolder((step) => t.comment(step)), folder: scratch(t), prefix })
+  t.comment('building the image')
+  const config = await image.build()
+  const health = async () => (await image.exec(...config.Healthcheck.Test.slice(1))).code
+  const leasehold = async (line: string) => {
+    const { code, output } = await image.exec('leasehold', ...line.split(' '), '--json')
+    if (code !== 0) throw new Error(`leasehold ${line} exited with ${code}: ${output}`)
+    return JSON.parse(output) as { token: number }
   }
-  for (const path of ['package.json', 'server/cli/main.ts', 'server/database.ts'])
-    t.notOk(ignored(path, dockerignore), path)
+
+  /** Runs the entry point until it is ready. Returns a function that signals the server, and waits for its exit code. */
+  async function serve(t: Test, ...args: readonly string[]) {
+    const { child, output, exited } = image.start(...config.Entrypoint, ...args)
+    const [line] = await waitFor('the server serves', () => {
+      if (child.exitCode !== null) throw new Error(`the server has exited: ${output()}`)
+      return /\{.*"event":"serving".*\n/.exec(output())
+    })
+    const { pid } = JSON.parse(line) as { pid: number }
+    t.match(readFileSync(`/proc/${pid}/status`, 'utf8'), /^Uid:(\t1000){4}\nGid:(\t1000){4}$/m, 'it runs as its user')
+    await waitFor('the server is ready', async () => (await image.exec('leasehold', 'status')).code === 0)
+    return (signal: NodeJS.Signals) => {
+      process.kill(pid, signal)
+      return exited
+    }
+  }
+
+  await t.test('has a numeric user, a volume, and no compiler or tests', async (t) => {
+    t.same([config.User, config.Volumes], ['1000:1000', { '/data': {} }])
+    t.match(statSync(image.volume), { uid: 1000, gid: 1000 })
+    for (const path of ['/app/node_modules/typescript', '/app/test', '/app/server/cli'])
+      t.equal((await image.exec('test', '!', '-e', path)).code, 0, `no ${path}`)
+  })
+
+  await t.test('runs the command by name from any directory, and in the released ways', async (t) => {
+    const { version } = JSON.parse(readFileSync(join(import.meta.dirname, '../../../package.json'), 'utf8'))
+    const expected = await image.exec(...config.Entrypoint, '--version')
+    t.same([expected.code, expected.output.includes(version)], [0, true])
+    for (const command of ['cd / && leasehold', 'node server/bin/leasehold.mjs', 'node_modules/.bin/leasehold'])
+      t.same(await image.exec('sh', '-c', `${command} --version`), expected, command)
+  })
+
+  await t.test('serves by default, keeps a lease on its volume, and stops on SIGTERM', async (t) => {
+    t.equal(await health(), 1, 'unhealthy without a server')
+    let stop = await serve(t, ...config.Cmd)
+    t.equal(await health(), 0)
+    for (const file of ['', 'main.js', 'licenses.txt']) {
+      const script = `fetch('http://127.0.0.1:7420/console/${file}').then((r) => console.log(r.status))`
+      t.same(await image.exec('node', '-e', script), { code: 0, output: '200\n' }, `/console/${file}`)
+    }
+    t.match(await image.exec('leasehold', 'run', 'once', '--', 'echo', 'ran'), { code: 0, output: /^ran$/m })
+    const { token } = await leasehold('lease acquire job --holder one --ttl 1h')
+    t.equal(statSync(join(image.volume, 'owner')).uid, 1000, 'its data is in the volume')
+    t.equal(await stop('SIGTERM'), 0)
+
+    stop = await serve(t, ...config.Cmd)
+    t.match(await leasehold('lease get job'), { holder: 'one', token })
+    t.equal(await stop('SIGTERM'), 0)
+  })
+
+  await t.test('serves on etcd', { skip }, async (t) => {
+    const etcd = await EtcdCluster.start({ hosts: [{ ip: '127.0.0.1', prefix }] })
+    t.teardown(() => etcd.close())
+    const stop = await serve(t, 'serve', '--data', '/data/on-etcd', '--etcd', etcd.endpoints.join())
+    t.match(await leasehold('status'), { engine: 'etcd', leader: 'n1' })
+    t.match(await leasehold('lease acquire job --holder two --ttl 1h'), { holder: 'two' })
+    t.equal(await stop('SIGTERM'), 0)
+  })
 })

@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import t, { containing } from '#tap'
-import { parseDockerfile } from './dockerfile.js'
 
 const read = (name: string) => readFileSync(join(import.meta.dirname, '..', '..', '..', name), 'utf8')
 
@@ -13,8 +12,7 @@ t.test('npm start', async (t) => {
 })
 
 t.test('the container', async (t) => {
-  const entrypoint = parseDockerfile(read('Dockerfile')).find(({ name }) => name === 'ENTRYPOINT')
-  const [node, ...words] = JSON.parse(entrypoint?.rest ?? '[]') as string[]
+  const [node, ...words] = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(read('Dockerfile'))![1]!) as string[]
   t.equal(node, 'node')
   t.same(words.slice(0, -1), NODE_FLAGS)
 })
