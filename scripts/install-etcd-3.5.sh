@@ -34,8 +34,8 @@ echo "installing etcd $version in $target"
 "${apt[@]}" update --error-on=any || fail "$mirror does not serve unstable"
 (cd "$work" && "${apt[@]}" download "etcd-server=$version" "etcd-client=$version") ||
   fail "unstable no longer has it: update the version in $0"
-for package in "$work"/*.deb; do dpkg -x "$package" "$work/root"; done
-"$work/root/usr/bin/etcd" --version >/dev/null || fail 'it does not run on this system'
+for package in "$work"/*.deb; do dpkg -x "$package" "$work/unpacked"; done
+"$work/unpacked/usr/bin/etcd" --version >/dev/null || fail 'it does not run on this system'
 mkdir -p "$target/bin"
-install "$work"/root/usr/bin/* "$target/bin"
+install "$work"/unpacked/usr/bin/* "$target/bin"
 echo "$version" >"$target/version"

@@ -39,4 +39,5 @@ t.test('the tests on etcd 3.5 get a release that denies its status to other user
 })
 
 const files = readdirSync(SOURCES).filter((file) => kindOf(file) !== undefined && !file.startsWith(SELF))
-for (const file of has35 ? ['../contract.long.ts', ...files] : []) await import(`./${file.slice(0, -'.ts'.length)}.js`)
+for (const file of has35 ? ['../contract.long.ts', ...files] : [])
+  await import(new URL(file.replace(/\.ts$/, '.js'), import.meta.url).href)
