@@ -41,6 +41,8 @@ export class ClientMachine {
   peer: { readonly host: Host; open: boolean } | null = null
   /** When a partition last delayed a message. Infinity while it does. */
   delayedUntilMs = Number.NEGATIVE_INFINITY
+  /** Receives messages while the event loop is blocked. As with TCP, they stay readable after the member has exited. */
+  readonly #kernel: TestMachine
   readonly #links: ClientLinks
   readonly #options: ClientMachineOptions
   readonly #rng: Prng
@@ -51,6 +53,7 @@ export class ClientMachine {
     this.#rng = rng
     this.rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
     this.eventLoop = new TestMachine(links.time, { rate: this.rate })
+    this.#kernel = new TestMachine(links.time)
     for (const member of links.members) this.networks.set(member, this.#createNetwork())
     links.machines.add(this)
   }
@@ -122,32 +125,40 @@ export class ClientMachine {
     const { host } = member
     const peer = host && { host, open: true }
     const [up, down] = [this.#pipe(member, 'toMember'), this.#pipe(member, 'toClient')]
-    const dial = this.networks.get(member)!.dialler(this.eventLoop, () => host && this.#links.acceptorOf(host))
+    const dial = this.networks.get(member)!.dialler(this.#kernel, () => host && this.#links.acceptorOf(host))
+    let isClosed = false
+    const read = (task: () => void): void => this.eventLoop.run(() => isClosed || down.pass(task))
     const socket = dial(urlOf(member.name), {
-      ...events,
       opened: () =>
-        down.pass(() => {
+        read(() => {
           onConnection?.('connected', member.name)
           events.opened()
         }),
-      pong: () => down.pass(() => events.pong()),
+      pong: () => read(() => events.pong()),
       message: (frame) =>
-        down.pass(() => {
+        read(() => {
           if (frame === PING) return up.pass(() => socket.send(PONG))
           this.peer = peer
           onReceive(frame, () => events.message(frame))
         }),
-      ended: (reason) => {
-        if (peer !== null) peer.open = false
-        if (this.peer === peer) this.#options.onSessionLost?.()
-        up.end()
-        down.end()
-        onConnection?.(`disconnected (${reason})`, member.name)
-        events.ended(reason)
-      },
+      ended: (reason) =>
+        this.eventLoop.run(() => {
+          if (peer !== null) peer.open = false
+          if (this.peer === peer) this.#options.onSessionLost?.()
+          up.end()
+          down.end()
+          onConnection?.(`disconnected (${reason})`, member.name)
+          events.ended(reason)
+        }),
     })
+    const closeWith = (method: 'close' | 'terminate') => (): void => {
+      isClosed = true
+      socket[method]()
+    }
     return {
       ...socket,
+      close: closeWith('close'),
+      terminate: closeWith('terminate'),
       send: (frame) => {
         onSend?.(frame)
         up.pass(() => socket.send(frame))
