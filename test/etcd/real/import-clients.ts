@@ -15,6 +15,8 @@ import { waitFor } from '../../support/until.js'
 
 const ROOT = join(import.meta.dirname, '../../../..')
 const LEASES = 20
+/** The TTL, and the timeout of each call. No client can keep a lease through a longer outage. */
+const TTL_S = Number(process.env.TEST_IMPORT_TTL_S ?? 60)
 const RELEASE = RELEASES.find(({ version }) => version === '0.4.0')!
 
 export interface Report {
@@ -35,10 +37,10 @@ export interface Program {
 }
 
 async function startNode(t: Test, name: string, library: typeof current, endpoints: string[]): Promise<Program> {
-  const client = library.createClient({ endpoints, name, timeout: '60s' })
+  const client = library.createClient({ endpoints, name, timeout: 1_000 * TTL_S })
   t.teardown(() => client.close())
   const names = Array.from({ length: LEASES }, (_, at) => `held/${name}/${at}`)
-  const leases = await Promise.all(names.map((lease) => client.acquire(lease, { ttl: '60s' })))
+  const leases = await Promise.all(names.map((lease) => client.acquire(lease, { ttl: 1_000 * TTL_S })))
   const report = { rounds: 0, taken: 0, unknown: 0, pauseMs: 0, watched: [] as number[] }
   let stopping = false
   const watch = async (): Promise<void> => {
@@ -48,7 +50,7 @@ async function startNode(t: Test, name: string, library: typeof current, endpoin
     for (let lastMs = Date.now(); !stopping; lastMs = Date.now()) {
       await sleep(20)
       await leases[report.rounds % LEASES]!.renew()
-      await client.withLease(`cycled/${name}`, { ttl: '60s' }, () => report.rounds++)
+      await client.withLease(`cycled/${name}`, { ttl: 1_000 * TTL_S }, () => report.rounds++)
       await client
         .quota('monthly')
         .take(1, { key: name })
@@ -71,7 +73,7 @@ async function startNode(t: Test, name: string, library: typeof current, endpoin
 }
 
 async function startPython(t: Test, name: string, root: string, endpoints: string[]): Promise<Program> {
-  const args = ['-B', join(ROOT, 'test/etcd/real/import_client.py'), name, String(LEASES), ...endpoints]
+  const args = ['-B', join(ROOT, 'test/etcd/real/import_client.py'), name, String(LEASES), String(TTL_S), ...endpoints]
   const child = spawn('python3', args, { env: { ...process.env, PYTHONPATH: join(root, 'python/src') } })
   t.teardown(() => void child.kill('SIGKILL'))
   const closed = once(child, 'close')

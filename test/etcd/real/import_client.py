@@ -1,4 +1,4 @@
-"""The load of import-clients.ts in Python, until stdin closes. Usage: import_client.py NAME LEASES URL..."""
+"""The load of import-clients.ts in Python, until stdin closes. Usage: import_client.py NAME LEASES TTL URL..."""
 
 import json
 import sys
@@ -7,7 +7,7 @@ import time
 
 from leasehold import Client, LeaseholdError
 
-NAME, LEASES, *URLS = sys.argv[1:]
+NAME, LEASES, TTL, *URLS = sys.argv[1:]
 stop = threading.Event()
 
 
@@ -17,13 +17,13 @@ def wait_for_end():
 
 
 threading.Thread(target=wait_for_end, daemon=True).start()
-with Client(URLS, name=NAME, timeout=60) as client:
-    leases = [client.acquire(f"held/{NAME}/{at}", ttl=60) for at in range(int(LEASES))]
+with Client(URLS, name=NAME, timeout=int(TTL)) as client:
+    leases = [client.acquire(f"held/{NAME}/{at}", ttl=int(TTL)) for at in range(int(LEASES))]
     print("holding", flush=True)
     rounds, taken, unknown, pause, last = 0, 0, 0, 0.0, time.monotonic()
     while not stop.wait(0.02):
         leases[rounds % len(leases)].renew()
-        with client.lease(f"cycled/{NAME}", ttl=60):
+        with client.lease(f"cycled/{NAME}", ttl=int(TTL)):
             rounds += 1
         try:
             client.quota("monthly").take(1, key=NAME)
