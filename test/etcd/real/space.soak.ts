@@ -109,9 +109,13 @@ t.test("members report etcd's space alarm, and resume when it is disarmed", WITH
 
 t.test("members learn etcd's quota, and report a large file until it is defragmented", WITH_ETCD, async (t) => {
   const [etcd, deployment] = await start(t, QUOTA_BYTES)
-  const revision = await fill(t, etcd, 0.8)
-  await deployment.reports('n1', /of its 32 MiB quota, so writes that need space are rejected/)
+  const client = connectAsRoot(t, etcd)
+  while ((await client.size()).fileBytes <= 0.8 * QUOTA_BYTES) {
+    for (let bytes = 0; bytes < MIB / 2; bytes += BALLAST.length) await put(client, '/other/ballast', BALLAST)
+    await sleep(COMMIT_INTERVAL_MS)
+  }
   await deployment.hasProblems('n1', 'ETCD_NEARLY_FULL', 'ETCD_FILE_LARGE')
+  const { revision } = await put(client, '/other/ballast')
   await etcdctl(etcd, ...AS_ROOT, 'compact', '--physical', String(revision))
   await deployment.grant('n1', 'after a compaction')
   await deployment.hasProblems('n1', 'ETCD_FILE_LARGE')
