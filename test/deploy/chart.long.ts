@@ -46,6 +46,12 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
   [{ etcd: ETCD.etcd }, /etcd.endpoints is set, but mode is raft/],
   [{ ...ETCD, etcd: { ...ETCD.etcd, user: 'a' } }, /set both or neither/],
   [{ ...ETCD, etcd: { ...ETCD.etcd, caSecret: 'a' } }, /use https/],
+  [{ ...ETCD, etcd: { ...ETCD.etcd, import: true } }, /replicas is 3, but etcd.import moves one server/],
+  [
+    { ...ETCD, etcd: { ...ETCD.etcd, import: true }, replicas: 1, persistence: { enabled: false }, bootstrap: 'auto' },
+    /reads the server's volume.*\n.*moves a cluster that exists/,
+  ],
+  [{ mode: 'single', etcd: { import: true } }, /etcd.import is set, but mode is single/],
   [{ tls: {} }, /there is no certificate/],
   [{ tls: { enabled: false, secretName: 'tls' } }, /tls.enabled is false, but/],
   [{ tls: { secretName: 'a', certManager: { issuerRef: { name: 'b' } } } }, /choose one/],
@@ -161,6 +167,14 @@ t.test('a list or map that a values file leaves blank is empty', { skip }, async
     service: { annotations: null },
   }
   t.strictSame(await render(blanked), await render(values))
+})
+
+t.test('an import is one pod that creates no cluster, also when Argo CD renders it', { skip }, async (t) => {
+  const objects = await render({ ...REQUIRED_VALUES, ...ETCD, replicas: 1, etcd: { ...ETCD.etcd, import: true } })
+  const [container] = membersOf(objects).containers
+  t.ok(container.args.includes('--etcd-import'))
+  t.same(parse(container, objects), [], 'its command line parses')
+  t.same(objectOf(objects, 'ConfigMap', '-membership').data, { LEASEHOLD_BOOTSTRAP: 'never' })
 })
 
 t.test('pruning also covers a section whose last entry was removed', { skip }, async (t) => {

@@ -22,6 +22,8 @@ import { StatusReporter } from './status-reporter.js'
 
 const ROOT = join(CHART, '..', '..', '..')
 const MANUAL = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
+/** The one section that does not continue from the page's install. */
+const MOVE = /^## Move to etcd$.*?(?=^## )/ms.exec(MANUAL)![0]
 const WAIT = ['--wait', '--wait-for-jobs', '--timeout=150s']
 const CUSTOM_KINDS = [
   ['cert-manager.io', 'Certificate'],
@@ -319,10 +321,40 @@ async function checkSecondCluster(t: Test): Promise<void> {
   await t.resolves(upgrade('etcd.prefix=/restored'), 'the trailing slash makes no difference')
 }
 
-/** Runs the `sh kubernetes` blocks of the manual, with the files that they use. */
-async function followManual(): Promise<void> {
-  symlinkSync(join(ROOT, 'deploy'), join(scratch, 'deploy'))
-  for (const { language, note, text } of blocksOf(MANUAL)) {
+async function checkMove(t: Test): Promise<void> {
+  const namespace = 'move'
+  const helm = (...args: string[]) => plane.helm([...args, '--namespace', namespace], JSON.stringify(REQUIRED_VALUES))
+  const upgrade = (set: string, ...flags: string[]) =>
+    helm('upgrade', 'leasehold', CHART, '--reuse-values', '--no-hooks', '--set', set, ...flags)
+  const claim = async () => (await list(namespace, 'persistentvolumeclaims', 'member'))[0]!.metadata.uid
+  const toEtcd = 'mode=etcd,etcd.endpoints={http://a:1},replicas=1'
+
+  const chart = releasedChart('0.4.0')
+  await helm('install', 'leasehold', chart, '--create-namespace', '--values', '-', '--set=mode=single', ...WAIT)
+  const volume = await claim()
+  await t.rejects(upgrade(toEtcd), /upgrade once with etcd.import=true/)
+  reporter.paused.add(namespace)
+  await upgrade(`${toEtcd},etcd.import=true`)
+  await t.rejects(upgrade('etcd.import=false,replicas=3'), /not ready on etcd yet/)
+  await t.resolves(upgrade('etcd.prefix=/corrected/'), 'a failed import can be corrected')
+  await helm('rollback', 'leasehold', '1', '--no-hooks')
+  const isSingle = ([pod]: KubeObject[]) => pod?.spec.containers[0].args.includes('--etcd-import') === false
+  await t.resolves(
+    eventually(() => list(namespace, 'pods', 'member'), isSingle),
+    'or rolled back',
+  )
+  reporter.paused.delete(namespace)
+
+  await follow(MOVE.replaceAll('-n leasehold', `-n ${namespace}`))
+  const { spec } = await rolledOut(namespace)
+  t.match([spec.replicas, spec.template.spec.containers[0].args.join(' ')], [3, /--etcd-prefix=\/leasehold\/prod\//])
+  t.same([await claim(), await bootstrapOf(namespace)], [volume, 'never'], 'the first member has kept its volume')
+  await t.rejects(upgrade('mode=single,replicas=1'), /installed with mode etcd/, 'the way back is a restore')
+}
+
+/** Runs the `sh kubernetes` blocks of a part of the manual, with the files that they use. */
+async function follow(part: string): Promise<void> {
+  for (const { language, note, text } of blocksOf(part)) {
     if (language === 'yaml') writeFileSync(join(scratch, note), text)
     if (note === 'kubernetes') await outputOf(['bash', '-euc', `cd "$0"\n${text}`, scratch], '', plane.env)
   }
@@ -429,6 +461,7 @@ const skip = controlPlaneMissing()
 t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   scratch = mkdtempSync(join(tmpdir(), 'leasehold-kubernetes-'))
   t.teardown(() => rmSync(scratch, { recursive: true }))
+  symlinkSync(join(ROOT, 'deploy'), join(scratch, 'deploy'))
   plane = await ControlPlane.start()
   t.teardown(() => plane.stop())
   reporter = new StatusReporter(plane)
@@ -439,7 +472,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 6
+  t.jobs = SHAPES.length + 7
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
@@ -448,8 +481,9 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   const repair = t.test('repair', { timeout }, checkRepair)
   const second = t.test('a second cluster', { timeout }, checkSecondCluster)
   const spread = t.test('an upgrade tightens the spread only if asked', { timeout }, checkSpread)
+  const move = t.test('one server moves to etcd', { timeout }, checkMove)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
-    await followManual()
+    await follow(MANUAL.replace(MOVE, ''))
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
     const single = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=single']
     await t.rejects(plane.helm(single), /installed with mode raft/, 'an upgrade cannot change the mode')
@@ -462,7 +496,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     const apply = ['apply', '--dry-run=server', '--warnings-as-errors', '-f', join(scratch, 'restore.yaml')]
     await t.resolves(plane.kubectl(apply), 'the pods for a restore are within `restricted`')
   })
-  await Promise.all([...shapes, scaling, bootstrap, repair, second, spread])
+  await Promise.all([...shapes, scaling, bootstrap, repair, second, spread, move])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

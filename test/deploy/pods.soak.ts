@@ -26,11 +26,11 @@ t.test('the runner rejects what it does not implement', { skip: noHelm === false
   )
 })
 
-for (const mode of ['raft', 'etcd', 'single']) {
+for (const mode of ['raft', 'etcd', 'single', 'move']) {
   const [program, ...flags] = ISOLATED
-  const skip = missing || (mode === 'etcd' && etcdMissing())
+  const skip = missing || ((mode === 'etcd' || mode === 'move') && etcdMissing())
   void t.spawn(program, [...flags, process.execPath, PLAYS, mode], {
-    name: `mode ${mode}`,
+    name: mode === 'move' ? 'from mode single to etcd' : `mode ${mode}`,
     buffered: true,
     timeout: TIMEOUT_MS,
     skip,

@@ -1,7 +1,7 @@
 # Settings of the Leasehold chart. docs/operations/kubernetes.md explains how to install it.
 
 # raft: a cluster on built-in Raft. etcd: a cluster that keeps its log in an etcd that you already operate.
-# single: one server, whose restart is an outage. See docs/operations/deploy.md#choose-an-engine.
+# single: one server, whose restart is an outage. docs/operations/deploy.md#choose-an-engine says which suits production.
 mode: raft
 # Number of members: 1 for single, 1 to 9 for etcd, and 3, 5 or 7 for raft. The default is 3, or 1 for single.
 # A change restarts no running member. If the shrink or resize Job fails, read its log and upgrade again.
@@ -98,6 +98,9 @@ etcd:
   quotaBytes:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false
+  # Move a release of mode single to etcd, as the same cluster. Set it with mode etcd and replicas 1 for one upgrade.
+  # See docs/operations/kubernetes.md#move-to-etcd.
+  import: false
 
 # Whether empty volumes may start a new cluster: auto or never. The default is auto until the first member is ready, and
 # never from then on. A Job records that, with a Role for one ConfigMap. With either value, there is no Job and no Role.

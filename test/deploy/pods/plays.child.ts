@@ -247,7 +247,38 @@ function single(): void {
   })
 }
 
-const PLAYS: Readonly<Record<string, () => void>> = { raft, etcd, single }
+function move(): void {
+  const started = startEtcd()
+  let before: ClusterBody
+  let single: Pod['template']
+  step('install one server', async () => {
+    release.createSecrets()
+    await release.upgrade({ mode: 'single', config: CONFIG })
+    before = await status()
+    single = cluster.pods.get(pod(0))!.template
+  })
+  step('it moves to etcd as the same cluster', async (t) => {
+    const etcd = { ...(await started), import: true }
+    await workload.during(t, 'outage', () => release.upgrade({ mode: 'etcd', replicas: 1, etcd }))
+    t.match(await status(), { clusterId: before.clusterId, engine: 'etcd' })
+  })
+  step('it gains two members', async (t) => {
+    const etcd = await started
+    await workload.during(t, 'majority', () => release.upgrade({ replicas: 3, etcd }))
+    await awaitVoters(3)
+  })
+  step('a pod with the old values does not start on the volume', async (t) => {
+    cluster.unschedulable.add(pod(0))
+    await cluster.pods.get(pod(0))!.terminate()
+    t.equal(await new Pod(pod(0), single, cluster).ended, 1)
+    t.match(cluster.log(pod(0)), /leasehold: .*--etcd/)
+    cluster.unschedulable.clear()
+    await rolledOut()
+    t.equal((await status()).clusterId, before.clusterId)
+  })
+}
+
+const PLAYS: Readonly<Record<string, () => void>> = { raft, etcd, single, move }
 PLAYS[process.argv[2]!]!()
 // Containers would keep this process alive. They end with it.
 t.on('end', () => setImmediate(() => process.exit(t.passing() ? 0 : 1)))

@@ -93,6 +93,9 @@
 {{- if .compact }}
 --etcd-compact
 {{- end }}
+{{- if .import }}
+--etcd-import
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -22,6 +22,8 @@ Even with auto, Raft creates a cluster only if every listed member runs and is e
 {{- define "leasehold.bootstrap" -}}
 {{- if .Values.bootstrap -}}
 {{ .Values.bootstrap }}
+{{- else if .Values.etcd.import -}}
+never
 {{- else if not .Release.IsInstall -}}
 {{- $name := include "leasehold.name" . -}}
 {{- $before := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-membership") | dig "data" "LEASEHOLD_BOOTSTRAP" "" -}}

@@ -22,7 +22,11 @@ image.repository is {{ $v.image.repository }}: move its tag or digest to image.t
 {{- end }}
 {{- $account := lookup "v1" "ServiceAccount" .Release.Namespace (include "leasehold.name" .) }}
 {{- $installed := dig "metadata" "annotations" "leasehold/mode" $v.mode $account }}
-{{- if ne $installed $v.mode }}
+{{- if and (eq $installed "single") (eq $v.mode "etcd") }}
+{{- if not $v.etcd.import }}
+mode is etcd, but the release was installed with mode single: to move it, upgrade once with etcd.import=true and replicas=1
+{{- end }}
+{{- else if ne $installed $v.mode }}
 mode is {{ $v.mode }}, but the release was installed with mode {{ $installed }}: back it up, and restore it into a new release
 {{- end }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "leasehold.name" .) }}
@@ -34,6 +38,19 @@ mode is {{ $v.mode }}, but the release was installed with mode {{ $installed }}:
 {{- $prefix := print "--etcd-prefix=" (include "leasehold.etcdPrefix" . | trimSuffix "/") }}
 {{- if and $serves (eq $installed "etcd") (eq $v.mode "etcd") (not (or (has $prefix $args) (has (print $prefix "/") $args))) }}
 etcd.prefix is {{ include "leasehold.etcdPrefix" . }}, but the members serve with {{ regexFind `--etcd-prefix=\S*` (join " " $args) }}: set that one, because another prefix is another cluster
+{{- end }}
+{{- if $v.etcd.import }}
+{{- if ne $replicas 1 }}
+replicas is {{ $replicas }}, but etcd.import moves one server: set replicas=1, and add members in the next upgrade, with etcd.import=false
+{{- end }}
+{{- if not $v.persistence.enabled }}
+persistence.enabled is false, but etcd.import reads the server's volume: enable it
+{{- end }}
+{{- if eq (toString $v.bootstrap) "auto" }}
+bootstrap is auto, but etcd.import moves a cluster that exists: remove the value
+{{- end }}
+{{- else if and (has "--etcd-import" $args) (not $serves) }}
+etcd.import is false, but the server is not ready on etcd yet: read the log of {{ include "leasehold.name" . }}-0, and keep etcd.import=true and replicas=1 until it is
 {{- end }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "leasehold.name" .) "-bootstrapped") }}
 {{- if and .Release.IsInstall (eq (toString $v.bootstrap) "auto") (dig "metadata" "annotations" "leasehold/restored" "" $record) }}
