@@ -74,6 +74,8 @@ export class EtcdEngine implements Engine {
       peerListener: this.#peerListener,
       random,
       selfRegistering: true,
+      // Otherwise a member of a retired cluster, which grants nothing, would stop the cluster restored from it on Raft.
+      hasLeader: () => (this.#log?.status.leader ?? null) !== null,
     })
     this.#waitingFor = CATCHING_UP
     this.#log = await openEtcdLog(this.#options, store, machine, transport)

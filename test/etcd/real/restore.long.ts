@@ -91,3 +91,5 @@ t.test("if etcd is restored and the members' disks are lost too, no token is gra
 
 // Each of these steps must stop an old member without the other. recoveries.soak.ts has the remaining mistakes.
 rehearse(t, RESTORE_ON_ETCD, ['the prefix is not deleted', 'its permission is not revoked'])
+// An old member dials the restored one, which must keep serving.
+rehearse(t, RESTORE_ON_ETCD, ['the backup is restored on Raft'])
