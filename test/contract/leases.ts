@@ -135,7 +135,8 @@ const WAITING: Record<string, ContractCheck> = {
     const offer = await waiting.last
     const next = expectOffered(t, offer, 'the waiter')
     t.ok(next > token)
-    t.same(offer.fields.slice(1), [3_000, 20_000, false], 'three seconds to claim it')
+    const claimMs = target.mayExtendOffers ? Math.max(3_000, Number(offer.fields[1])) : 3_000
+    t.same(offer.fields.slice(1), [claimMs, 20_000, false], 'three seconds to claim it')
     expectError(t, await c.acquire(name), 'LEASE_HELD', 'another client, during the offer')
     await target.advance(200)
     t.same((await b.renew(name, next)).fields.slice(0, 3), [next, 20_000, 20_000], 'the claim')

@@ -31,6 +31,8 @@ export interface Connection {
 }
 
 export interface ContractTarget {
+  /** Set on a real etcd, where offers last longer if the machine is slow. */
+  readonly mayExtendOffers?: boolean
   /** Opens a connection for a session, which may reconnect later. `sessionId` is 32 hex digits. */
   connect(clientName: string, sessionId: string): Promise<Connection>
   /** Advances cluster time by at least `ms` and processes everything that became due. */

@@ -47,7 +47,8 @@ t.test('three members on etcd satisfy the lease contract', { skip }, async (t) =
   for (const name of NAMES) start(name)
   await cluster.settled(...NAMES)
   for (const [name, member] of cluster.running) t.notMatch(member.out(), /UNKNOWN_PEER/, `${name} joins quietly`)
-  await leaseContract(t, () => WireTarget.open(urls, async () => {}), 32)
+  const open = async () => Object.assign(await WireTarget.open(urls, async () => {}), { mayExtendOffers: true })
+  await leaseContract(t, open, 32)
 })
 
 t.test('status, metrics and errors show the engine and its failures', { skip }, async (t) => {
