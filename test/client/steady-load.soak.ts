@@ -14,8 +14,8 @@ const RATE = Number(process.env.TEST_RATE ?? 500)
 const MINUTES = Number(process.env.TEST_MINUTES ?? 60)
 const STEP_MS = 100
 const MIB = 1_048_576
-/** One ack mark for each short-lived client of the last 10 minutes, and a few steps of requests. */
-const RECORDS_MAX = 600 + RATE
+/** One ack mark for each short-lived client of the last 10 minutes, and the requests that wait or are recent. */
+const RECORDS_MAX = 600 + Math.max(RATE, 200)
 /** Small enough that the history, the log and the tombstones reach their limits early. */
 const REPLICA = { stateBytesMax: 8 * MIB, auditBytes: MIB, tailEntries: 256 }
 
