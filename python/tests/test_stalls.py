@@ -8,7 +8,7 @@ from unittest import mock
 
 from support import HANG, Case, Stub, forward, secure_member, shared_member, until
 
-from leasehold import AsyncClient, LeaseLostError, _runtime, _stalls
+from leasehold import AsyncClient, LeaseholdError, LeaseLostError, _runtime, _stalls
 
 
 class MeterTest(Case):
@@ -116,6 +116,24 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
                     lease._grant.watch._tick()
                 await asyncio.sleep(0)
                 self.assertEqual(lease.remaining > 700, renewed)
+
+    async def test_in_an_outage_all_clients_together_block_the_loop_for_a_third_of_the_time(self):
+        async def time_out(*_, **__):
+            blocked.append(self.skipped)
+            self.skip(1000)
+            raise LeaseholdError("UNREACHABLE", "no response in time")
+
+        blocked, grants = [], []
+        for index in range(3):
+            grant = (await self.connect_async(self.member.url).acquire(f"{self.name}/{index}", ttl=80_000))._grant
+            grant.renew, grant.watch._is_starved, grant.watch._limit = time_out, lambda: True, lambda: 1
+            grants.append(grant)
+        self.advance(50_000)
+        for pause in (0, 1500, 1000):
+            self.skip(pause)
+            for grant in grants:
+                grant.watch._on_ping()
+        self.assertEqual(blocked, [0, 3500])
 
     async def test_ensure_between_blocking_steps_renews_and_lets_other_tasks_run(self):
         turns = []

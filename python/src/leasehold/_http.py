@@ -9,7 +9,6 @@ TLS runs on memory buffers, because gevent's TLS sockets differ from the standar
 from __future__ import annotations
 
 import errno
-import math
 import os
 import re
 import socket
@@ -107,9 +106,9 @@ class Connection:
         await self._receive()
         return await self._response()
 
-    async def late_response(self) -> tuple[int, dict[str, str], bytes] | None:
-        """After `exchange` has timed out, returns the response if it has begun to arrive."""
-        self._deadline = -math.inf
+    async def late_response(self, wait: float) -> tuple[int, dict[str, str], bytes] | None:
+        """After `exchange` has timed out, returns the response if it begins to arrive within `wait`."""
+        self._deadline = self.runtime.now() + wait
         try:
             await self._receive()
         except DeadlineError:

@@ -62,8 +62,8 @@ class Lanes:
         unit = max(1, _open_files_max() // 32)
         self.renewals, self.cleanups, self.calls = Lane(unit), Lane(unit), Lane(2 * unit)
         self.waiting, self.joining, self.rotating = Lane(8 * unit), Lane(unit), Lane(unit)
-        self.late = Lane(unit)
-        """Connections that stay open for a late response."""
+        self.late, self.late_readers = Lane(unit), Workers(unit)
+        """Connections that stay open for a late response, and the threads that read those of renewals."""
         self.renewers, self.checkers = Workers(unit), Workers(unit)
         """The threads for `renew_for` and for the loss signal. More would only wait for a connection."""
         self._by_target: dict[Hashable, Lane] = {}

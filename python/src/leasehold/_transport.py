@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Literal
 
 from ._clock import Clock
 from ._config import Endpoint, Secrets, log
@@ -19,7 +19,7 @@ from ._failures import DeadlineError, NetworkError, is_interruption, is_io_failu
 from ._http import Connection
 from ._lanes import Lane, Lanes
 from ._refunds import Refunds
-from ._runtime import Runtime, Wakeup, lock
+from ._runtime import Runtime, Wakeup, lock, run
 from ._sequences import Sequences, sequences_of
 from ._stalls import StallMeter
 from .errors import InvalidArgumentError, LeaseholdError
@@ -35,6 +35,7 @@ _PATIENCE_MAX = 10.0
 _CONNECT_PATIENCE_MAX = 3.0
 _IDLE_CONNECTIONS_MAX = 64
 _UNANSWERED_MAX = 3
+_LATE_WAIT = 0.1  # How often a thread that waits for a late response checks whether it is still needed.
 _ATTEMPT_MAX = 65535
 _CLEANUPS_MAX = 4096
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
@@ -80,6 +81,8 @@ class Call:
     maybe_executed: bool = False
     on_success: Callable[[], None] | None = None
     """For `clean_up`, which may succeed after its caller has left."""
+    on_late_success: Callable[[Reply], None] | None = None
+    """For a logged call. A thread reads its late replies as they arrive, until it is superseded, even if it fails."""
 
 
 @dataclass
@@ -116,6 +119,12 @@ class _Unanswered:
     sent: float
     place: Wakeup
     """Its place in the lane for late responses."""
+    in_thread: bool = False
+    """A thread reads and closes the connection, instead of the call."""
+
+    def close(self, lanes: Lanes) -> None:
+        self.connection.close()
+        lanes.late.leave(self.place)
 
 
 @dataclass
@@ -129,7 +138,7 @@ class _Wait:
 
 @dataclass
 class _Sending:
-    """What one `send` holds. Both methods are idempotent."""
+    """What one `send` holds. Its methods are idempotent."""
 
     call: Call
     runtime: StallMeter
@@ -152,9 +161,11 @@ class _Sending:
 
     def close(self) -> None:
         self.end_attempt()
-        for one in self.unanswered:
-            one.connection.close()
-            self.lanes.late.leave(one.place)
+        for one in self.own_unanswered():
+            one.close(self.lanes)
+
+    def own_unanswered(self) -> list[_Unanswered]:
+        return [one for one in self.unanswered if not one.in_thread]
 
 
 class _ProcessState:
@@ -194,8 +205,6 @@ class Transport:
         # Sequences are scoped to the principal, which is the name unless there is a credential.
         self._identity = frozenset(endpoint.url for endpoint in endpoints), None if secrets.authenticates else name
         self._closed = False
-        self.block_again_at = -math.inf
-        """The earliest `time.monotonic()` for a renewal that blocks the event loop. See `Watch`."""
         self.counted: dict[tuple[str, ...], bool] = {}
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
 
@@ -278,9 +287,12 @@ class Transport:
                 state.write_patience = min(_PATIENCE_MAX, max(state.write_patience, _PATIENCE_FACTOR * waited))
             raise
         if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
-            took = max(0.0, self.clock.now() - reply.sent - meter.stalled)
-            state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * took)
+            self._adapt_write_patience(sending, reply)
         return reply
+
+    def _adapt_write_patience(self, sending: _Sending, reply: Reply) -> None:
+        took = max(0.0, self.clock.now() - reply.sent - sending.runtime.stalled)
+        self._state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * took)
 
     async def _admit(self, sending: _Sending) -> None:
         """Waits for room in the call's lane. While members answer the calls ahead, the time does not count."""
@@ -420,20 +432,40 @@ class Transport:
 
     async def _late_success(self, sending: _Sending) -> Reply | None:
         """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
-        for one in list(sending.unanswered):
-            try:
-                response = await one.connection.late_response()
-                if response is None:
-                    continue
-                if response[0] == 200:
-                    return self._reply(sending.call, one.endpoint, response, one.sent, earlier=True)
-            except (OSError, LeaseholdError) as error:
-                if isinstance(error, OSError) and not is_io_failure(error):
-                    raise
-            one.connection.close()
-            sending.lanes.late.leave(one.place)
-            sending.unanswered.remove(one)
+        for one in sending.own_unanswered():
+            outcome = await self._late_outcome(sending.call, one, 0.0)
+            if isinstance(outcome, Reply):
+                return outcome
+            if outcome == "failed":
+                one.close(sending.lanes)
+                sending.unanswered.remove(one)
         return None
+
+    async def _late_outcome(self, call: Call, one: _Unanswered, wait: float) -> Reply | Literal["pending", "failed"]:
+        try:
+            response = await one.connection.late_response(wait)
+            if response is None:
+                return "pending"
+            if response[0] == 200:
+                return self._reply(call, one.endpoint, response, one.sent, earlier=True)
+        except (OSError, LeaseholdError) as error:
+            if isinstance(error, OSError) and not is_io_failure(error):
+                raise
+        return "failed"
+
+    def _read_in_thread(self, sending: _Sending, one: _Unanswered, on_success: Callable[[Reply], None]) -> None:
+        call, until = sending.call, time.monotonic() + _PATIENCE_MAX
+        try:
+            one.connection.runtime = Runtime()
+            while time.monotonic() < until and not self._closed and not (call.superseded and call.superseded()):
+                outcome = run(self._late_outcome(call, one, _LATE_WAIT))
+                if isinstance(outcome, Reply):
+                    self._adapt_write_patience(sending, outcome)
+                    on_success(outcome)
+                if outcome != "pending":
+                    return
+        finally:
+            one.close(sending.lanes)
 
     async def _attempt(self, sending: _Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
         call, wait, deadline, sent = sending.call, sending.wait, sending.deadline, None
@@ -506,12 +538,14 @@ class Transport:
         return sending.connection
 
     def _keep_for_late_response(self, sending: _Sending, one: _Unanswered) -> None:
-        late = sending.lanes.late
+        lanes, late = sending.lanes, sending.lanes.late
         with lock():
             if len(sending.unanswered) < _UNANSWERED_MAX and len(late.admitted) < late.size:
                 sending.unanswered.append(one)
                 sending.connection = None
                 late.enter(one.place)
+                if on_success := sending.call.on_late_success:
+                    one.in_thread = lanes.late_readers.submit(lambda: self._read_in_thread(sending, one, on_success))
 
     def _reply(
         self, call: Call, endpoint: Endpoint, response: tuple[int, dict[str, str], bytes], sent: float, earlier: bool

@@ -7,8 +7,10 @@ listener is called at most once.
 
 from __future__ import annotations
 
+import asyncio
 import math
 import time
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -35,6 +37,9 @@ _STALL_TO_REPORT = 1 / 10
 _STARVED = 1 / 100  # A timer that is this late shows that threads do not get the GIL.
 _BLOCK_MAX = 1 / 10  # How long a renewal may then block the event loop, up to 1 s.
 
+_block_again_at: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, float] = weakref.WeakKeyDictionary()
+"""The earliest `time.monotonic()` for the next renewal that blocks this event loop, whichever client sends it."""
+
 
 def check_renew_for(duration: Duration) -> float:
     return check_seconds(duration, "renew_for", 0.001, _RENEW_FOR_MAX)
@@ -58,9 +63,6 @@ class Backup:
 
     started: bool = False
     renewed: bool = False
-
-    def has_renewed(self) -> bool:
-        return self.renewed
 
 
 class Watch:
@@ -173,15 +175,16 @@ class Watch:
 
     def _on_ping(self) -> None:
         """While the loop's steps hold the GIL, each system call of a thread waits for a step. So the loop renews."""
-        grant, transport = self._grant, self._grant.transport
+        grant, loop = self._grant, asyncio.get_running_loop()
         with lock():
             self._answer_ping()
             backups = [backup for backup in self._backups if not backup.renewed]
             timeout = min(1.0, _BLOCK_MAX * grant.ttl, math.inf if backups else self._limit())
             due = timeout > 0 and self._is_starved() and 0 < grant.remaining() < grant.ttl / 2
-        if due and (started := time.monotonic()) >= transport.block_again_at and not self._back_up(backups, timeout):
+        started = time.monotonic()
+        if due and started >= _block_again_at.get(loop, -math.inf) and not self._back_up(backups, timeout):
             # In an outage, any number of leases block the loop for at most a third of the time.
-            transport.block_again_at = started + 3 * (time.monotonic() - started)
+            _block_again_at[loop] = started + 3 * (time.monotonic() - started)
 
     def _answer_ping(self) -> None:
         with lock():

@@ -124,7 +124,12 @@ class Grant:
         return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
     async def send_renewal(
-        self, within: float, expires_in: float, background: bool = False, superseded: Callable[[], bool] | None = None
+        self,
+        within: float,
+        expires_in: float,
+        background: bool = False,
+        superseded: Callable[[], bool] | None = None,
+        on_late_success: Callable[[Reply], None] | None = None,
     ) -> Reply:
         """Renews the grant or claims the offer, leaving time to try other members if one is frozen.
 
@@ -133,7 +138,7 @@ class Grant:
         timeout, now = min(within, self.transport.timeout), time.monotonic()
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
         call.renewal, call.background, call.superseded = True, background, superseded
-        call.not_after, call.expires = now + within, now + expires_in
+        call.not_after, call.expires, call.on_late_success = now + within, now + expires_in, on_late_success
         reply = await self.transport.send(call, timeout)
         if reply.code == "LEASE_LOST":
             self._end_on_cluster(reply)
@@ -155,24 +160,37 @@ class Grant:
         if reply.code == "LEASE_NOT_FOUND" or reply.body.get("state") == "delayed":
             await self.renew(background=True)  # It fails, with the reason.
 
-    async def renew(self, timeout: float = math.inf, background: bool = False) -> None:
-        """In the background, not even a stall extends the timeout, which is the limit of `renew_for`."""
+    async def renew(self, timeout: float = math.inf, background: bool = False, enough: float = math.inf) -> None:
+        """Returns early if another renewal leaves `enough` seconds.
+
+        In the background, not even a stall extends the timeout, which is the limit of `renew_for`.
+        """
         left = self.check()
         within, backup = min(timeout, left), Backup()
+
+        def is_done() -> bool:
+            return backup.renewed or self.remaining() >= enough
+
+        def apply(reply: Reply) -> None:
+            """On a slow cluster, the reply to an attempt that has timed out may be the only one before the expiry."""
+            with lock():
+                if self.remaining() > 0:  # A reply that comes after the local expiry does not revive the lease.
+                    self.extend(reply)
+                backup.renewed = True
+
         try:
             if not background and (loop := self.transport.runtime.loop()):
                 self.loop = loop
                 self.watch.add_backup(backup)
-            reply = await self.send_renewal(within, within if background else left, background, backup.has_renewed)
+            reply = await self.send_renewal(within, within if background else left, background, is_done, apply)
         except (LeaseholdError, SupersededError) as error:
-            if isinstance(error, LeaseholdError) and not backup.has_renewed():
+            if isinstance(error, LeaseholdError) and not is_done():
                 self.renewal_error = error
                 self.failed_renewals.add(error)
                 self.check()
                 raise
         else:
-            self.check()  # A reply that comes after the local expiry does not revive the lease.
-            self.extend(reply)
+            apply(reply)
         finally:
             self.watch.remove_backup(backup)
         self.check()
@@ -196,7 +214,7 @@ class Grant:
             try:
                 # It holds up the work for longer than 1 s only if the cluster is known to be that slow.
                 slow, spare = self.transport.write_patience, left - seconds
-                await self.renew(min(slow, spare) if slow > 1.0 else min(1.0, spare / 2))
+                await self.renew(min(slow, spare) if slow > 1.0 else min(1.0, spare / 2), enough=self.ttl / 2)
             except LeaseholdError as error:
                 log.debug("the early renewal of %s failed: %s", self.name, error)
             finally:
@@ -204,12 +222,12 @@ class Grant:
                 self._early_renewal_at = time.monotonic() + pause
         if yields and due:
             if self.check() < seconds:
-                await self.renew()
+                await self.renew(enough=seconds)
             await asyncio.sleep(0)  # A renewal never suspends if its response is there at the first read.
         for _ in range(3):
             if self.check() >= seconds:
                 return
-            await self.renew()
+            await self.renew(enough=seconds)
         if (left := self.check()) < seconds:
             raise InvalidArgumentError(
                 f"cannot ensure {seconds:g} s: renewals leave only {left:.3f} s; use a longer ttl"
