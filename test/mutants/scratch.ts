@@ -17,7 +17,7 @@ const OUTPUT_CHARS_MAX = 20_000
 const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SEED: '1', TEST_UNTIL_MS: undefined }
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 
-/** Runs Node to completion, and kills its whole process group on timeout. */
+/** Runs Node to completion, and kills its whole process group on timeout, or when this process exits. */
 export function run(
   cwd: string,
   args: readonly string[],
@@ -45,9 +45,12 @@ export function run(
       timedOut = true
       killGroup()
     }, timeLimitMs)
+    // Before the scratch copy is removed, because a compiler would keep writing to it.
+    process.prependListener('exit', killGroup)
     child.once('error', reject)
     child.once('close', (code) => {
       clearTimeout(timer)
+      process.off('exit', killGroup)
       killGroup()
       resolve({ code, output, timedOut })
     })
@@ -85,6 +88,6 @@ export class Scratch implements Workspace {
   }
 
   close(): void {
-    rmSync(this.directory, { recursive: true, force: true })
+    rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
   }
 }
