@@ -1,6 +1,7 @@
 """Real members, and a scripted server for responses that members do not send on demand."""
 
 import atexit
+import contextlib
 import functools
 import json
 import shutil
@@ -18,7 +19,7 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from leasehold import Client, LeaseholdError, _clock, _runtime, _sequences, _timers, _transport
+from leasehold import Client, LeaseholdError, _clock, _refunds, _runtime, _sequences, _timers, _transport
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
@@ -231,10 +232,28 @@ async def patient_attempt(transport, sending, endpoint, number, _patience, attem
 class Case(unittest.TestCase):
     def setUp(self):
         self.name = uuid.uuid4().hex
+        self._await_background_threads()
         _sequences._shared.clear()  # A stub may get the port of an earlier one.
         self._patience = mock.patch.object(_transport.Transport, "_attempt", patient_attempt)
         self._patience.start()
         self.addCleanup(self._patience.stop)
+
+    def _await_background_threads(self):
+        """Makes the test wait for them at its end. They would log to a later test, or call its mocks."""
+        pools, submit = set(), _timers.Workers.submit
+
+        def tracked_submit(pool, function):
+            pools.add(pool)
+            return submit(pool, function)
+
+        def idle():
+            with _runtime.lock():
+                return not (_timers.timers().running or _refunds._working or any(pool._threads for pool in pools))
+
+        patch = mock.patch.object(_timers.Workers, "submit", tracked_submit)
+        patch.start()
+        self.addCleanup(patch.stop)
+        self.addCleanup(until, idle)
 
     def let_attempts_time_out(self):
         """For tests of a server that does not respond. In all others, a slow response causes no retry or error."""
@@ -263,6 +282,13 @@ class Case(unittest.TestCase):
             patch.start()
             self.addCleanup(patch.stop)
         return skipped.append
+
+    @contextlib.contextmanager
+    def warns_of_loss(self):
+        """Waits for the warning, because a background thread logs it only after it has signaled the loss."""
+        with self.assertLogs("leasehold") as logs:
+            yield
+            until(lambda: any("still running without its lease" in line for line in logs.output))
 
     def fails(self, code, function, *args, **options):
         with self.assertRaises(LeaseholdError) as caught:

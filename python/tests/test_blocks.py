@@ -71,6 +71,7 @@ class RenewForTest(BlockCase):
         self.fails("INVALID_ARGUMENT", self.client.lead, self.name, lambda _: "stop", renew_for=math.inf)
         self.assertEqual(self.proxy.requests, [])
 
+    @mock.patch.object(_watch, "_CHECK_INTERVAL", math.inf)  # A check could find the revocation between the blocks.
     def test_a_held_lease_is_renewed_for_each_block_and_not_between_them(self):
         lease = self.client.acquire(self.name, ttl=1000)
         with lease.renew_for(0.001):
@@ -86,7 +87,7 @@ class RenewForTest(BlockCase):
         self.assertIsNone(lease.wait_lost(0.05))
         self.assertTrue(0 < lease.remaining < 500 and self.held())
         self.revoke()
-        with self.assertLogs("leasehold"), self.assertRaisesRegex(LeaseLostError, "revoked"), lease.renew_for(9000):
+        with self.warns_of_loss(), self.assertRaisesRegex(LeaseLostError, "revoked"), lease.renew_for(9000):
             lease.wait_lost(60)
         self.fails("LEASE_LOST", lease.renew_for(9000).__enter__)
         self.fails("INVALID_ARGUMENT", lease.renew_for, math.inf)

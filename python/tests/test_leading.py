@@ -134,7 +134,7 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
             except asyncio.CancelledError:
                 return "stop"
 
-        with self.assertLogs("leasehold"), self.assertRaises(LeaseLostError):
+        with self.warns_of_loss(), self.assertRaises(LeaseLostError):
             await self.lead(work)
         await asyncio.sleep(0.02)
 
@@ -166,7 +166,7 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
         for when in ("before", "with", "after"):
             for how in (asyncio.CancelledError, TimeoutError) if COUNTS_CANCELLATIONS else (LeaseLostError,):
                 self.tokens.clear()
-                with self.subTest(when=when, how=how), self.assertLogs("leasehold"), self.assertRaises(how):
+                with self.subTest(when=when, how=how), self.warns_of_loss(), self.assertRaises(how):
                     await (task := asyncio.create_task(lead()))
                 self.assertEqual((len(self.tokens), await self.client.get(self.name)), (1, None))
 
@@ -179,7 +179,7 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
             await asyncio.create_task(self.lead(work))
 
         error = asyncio.CancelledError if COUNTS_CANCELLATIONS else LeaseLostError
-        with self.assertLogs("leasehold"), self.assertRaises(error):
+        with self.warns_of_loss(), self.assertRaises(error):
             await (task := asyncio.create_task(main()))
         self.assertEqual((len(self.tokens), await self.client.get(self.name)), (1, None))
 
@@ -193,7 +193,7 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
                 cancel_on_loss(outer)
                 await self.lead(work)
 
-        with self.assertLogs("leasehold"), self.assertRaises(asyncio.CancelledError):
+        with self.warns_of_loss(), self.assertRaises(asyncio.CancelledError):
             await asyncio.create_task(lead())
 
     def test_a_blocking_leader_keeps_a_callback_until_all_its_registrations_are_removed(self):
@@ -210,5 +210,5 @@ class LeadingTest(Case, unittest.IsolatedAsyncioTestCase):
             self.assertEqual((kept.get(timeout=HANG).reason, removed.empty()), ("expired", True))
             return "stop"
 
-        with self.assertLogs("leasehold"):
+        with self.warns_of_loss():
             self.fails("LEASE_LOST", self.connect(self.member.url).lead, self.name, work, ttl=1000)

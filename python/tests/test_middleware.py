@@ -308,4 +308,5 @@ class AsgiTest(MiddlewareCase):
 
     def test_a_disconnect_ends_the_wait(self):
         messages = [{"type": "http.request"}, {"type": "http.disconnect"}]
-        self.assertEqual(self.call(Stub(self, lambda request: b"").url, messages, wait=math.inf), (499, []))
+        stub = Stub(self, lambda request: None if b"peek" in request else b"")  # The peek is for the refund.
+        self.assertEqual(self.call(stub.url, messages, wait=math.inf), (499, []))

@@ -90,7 +90,8 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
     async def test_a_thread_repeats_a_renewal_once_if_another_task_blocks_the_loop(self):
         def withhold_first_renewal(request):
-            return b"" if b"/renew" in request and len(proxy.requests) == 2 else forward(self.member, request)
+            first = next((one for one in proxy.requests if b"/renew" in one), None)
+            return b"" if request is first else forward(self.member, request)
 
         proxy = Stub(self, withhold_first_renewal)
         lease = await self.connect_async(proxy.url).acquire(self.name, ttl=1000)
@@ -162,21 +163,18 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
     async def test_the_error_names_a_blocked_loop(self):
         client = self.connect_async(self.member.url)
-        with (
-            self.assertLogs("leasehold"),
-            self.assertRaisesRegex(LeaseLostError, r"loop was stalled for 1\d\d\d\.\d s"),
-        ):
+        with self.warns_of_loss(), self.assertRaisesRegex(LeaseLostError, r"loop was stalled for 1\d\d\d\.\d s"):
             async with client.lease(self.name, ttl=1000) as lease:
                 until(lambda: lease._grant.watch._pinged_at < float("inf"))
                 self.skip(1000)
 
     async def test_the_error_names_a_stalled_process_and_no_stall_that_a_renewal_has_made_good(self):
         client = self.connect_async(self.member.url)
-        with self.assertLogs("leasehold"), self.assertRaisesRegex(LeaseLostError, "was stalled.*raise ttl"):
+        with self.warns_of_loss(), self.assertRaisesRegex(LeaseLostError, "was stalled.*raise ttl"):
             async with client.lease(self.name, ttl=1000, renew_for=9000):
                 with _runtime.lock():  # No thread of the library can run, as if the GIL were held.
                     self.skip(1000)
-        with self.assertLogs("leasehold"), self.assertRaises(LeaseLostError) as caught:
+        with self.warns_of_loss(), self.assertRaises(LeaseLostError) as caught:
             async with client.lease(self.name, ttl=1000) as lease:
                 self.skip(500)
                 await lease.renew()
