@@ -118,9 +118,9 @@ t.test('invalid uses are rejected, and nothing is executed', async (t) => {
     t.match(await acquire(header, 'x'), { ...INVALID, detail: /must be ID:NUMBER:LOWEST/ }, header)
     t.match(await cancel(header, 'x'), INVALID)
   }
-  t.match(await acquire(`${A}:1:1`, 'x', {}, { 'idempotency-key': 'k' }), { ...INVALID, detail: /not both/ })
+  t.match(await acquire(`${A}:1:1`, 'x', {}, { 'idempotency-key': 'k' }), { ...INVALID, detail: /with the same value/ })
   const guard = { 'idempotency-key': `sequence ${A}:1:1` }
-  t.match(await acquire(`${A}:2:1`, 'x', {}, guard), { ...INVALID, detail: /not both/ })
+  t.match(await acquire(`${A}:2:1`, 'x', {}, guard), { ...INVALID, detail: /with the same value/ })
   t.match(await send(0, 'PUT', 'leases/x', guard, { holder: 'h' }), { ...INVALID, detail: /^Idempotency-Key/ })
   const headers = { 'leasehold-sequence': `${A}:1:1` }
   const misplaced = { ...INVALID, detail: /only an acquire and its cancel/ }

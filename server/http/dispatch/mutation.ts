@@ -50,7 +50,10 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   if (sequence !== undefined && (header === undefined || header === `sequence ${sequence}`))
     return { ...parseSequence(String(sequence)), knownMs }
   if (sequence !== undefined)
-    throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Sequence: send either this or an Idempotency-Key, not both')
+    throw new ProtocolError(
+      'INVALID_ARGUMENT',
+      'Idempotency-Key: beside Leasehold-Sequence, it must be "sequence ID:NUMBER:LOWEST" with the same value, or absent',
+    )
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
