@@ -5,7 +5,7 @@ import { GrpcEtcd, type GrpcEtcdOptions } from '../etcd-client/index.js'
 import type { ReplicatedLog } from '../log/index.js'
 import type { Machine } from '../machine/index.js'
 import { type PeerListener, TcpTransport } from '../peers/index.js'
-import type { PeerPort, Replica } from '../replica/index.js'
+import { ETCD_UNUSABLE, type PeerPort, type Replica } from '../replica/index.js'
 import type { Store } from '../storage/index.js'
 import { createPeerPort, executeForwardedChange } from './change-forwarding.js'
 import type { Engine, EngineOptions } from './engine.js'
@@ -52,11 +52,17 @@ export class EtcdEngine implements Engine {
     this.#options = { ...options, ...settings, session, address: peering.advertised, onWaiting }
     this.#peerListener = peerListener
     this.#responder = responder
-    const showStatus = (): void =>
-      responder.setStatus(`starting: ${this.#log?.status.etcd?.problem ?? session.problem ?? this.#waitingFor}`)
-    this.#stopStatus = clock.every(STATUS_INTERVAL_MS, showStatus)
+    this.#stopStatus = clock.every(STATUS_INTERVAL_MS, () => responder.setStatus(this.#startupStatus))
     // Until the member serves, nothing else keeps the process alive while etcd is unreachable.
     peerListener.keepAlive(true)
+  }
+
+  /** Over TLS, most callers get only the part before the colon. */
+  get #startupStatus(): string {
+    const problem = this.#log?.status.etcd?.problem ?? this.#options.session.problem
+    if (problem !== null) return `starting, but ${ETCD_UNUSABLE} (see this member's log): ${problem}`
+    if (this.#waitingFor === CATCHING_UP) return `starting: ${CATCHING_UP}`
+    return `starting, and waiting for a cluster in etcd (see this member's log): ${this.#waitingFor}`
   }
 
   bootstrapOrJoin(): Promise<void> {

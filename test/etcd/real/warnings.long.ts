@@ -192,3 +192,18 @@ t.test("one member's status shows the other's problems, and metrics show them on
   await shows(/^(?!.*A certificate of n2).*n2 cannot use/s)
   t.notMatch(first.process('n1').out() + second.process('n2').out(), /cannot manage the space/)
 })
+
+t.test('a member that cannot start says why, in the part that every caller gets', WITH_ETCD, async (t) => {
+  const etcd = await startEtcd(t)
+  const deployment = new Deployment(t, etcd, '--bootstrap', 'never')
+  await deployment.plan('n1')
+  deployment.start('n1')
+  const says = async (pattern: RegExp): Promise<void> => {
+    const readiness = () => deployment.request('n1', 'GET', '/readyz')
+    await eventually(readiness, ({ detail = '' }) => pattern.test(detail.split(':')[0]!))
+    t.pass(`/readyz shows ${pattern}`)
+  }
+  await says(/waiting for a cluster in etcd/)
+  await etcd.nodes[0]!.kill()
+  await says(/etcd is unavailable/)
+})
