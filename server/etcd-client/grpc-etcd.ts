@@ -93,7 +93,6 @@ export class GrpcEtcd implements Etcd {
   #pinned: string | null = null
   #current = 0
   #nextSearchMs = 0
-  #sizeWasRead = false
   #closed = false
 
   constructor(options: GrpcEtcdOptions) {
@@ -165,14 +164,12 @@ export class GrpcEtcd implements Etcd {
     return cancel
   }
 
-  async size(): Promise<DatabaseSize> {
+  async size({ quick } = { quick: false }): Promise<DatabaseSize> {
     const { endpoint } = this
     const access = { endpoint, metrics: this.#metrics.get(endpoint)!, call: this.#call.bind(this) }
     const status = await readStatus(access)
     this.#moveToLeader(status)
-    if (this.#sizeWasRead) return status.size
-    this.#sizeWasRead = true
-    return completeSize(access, status)
+    return quick ? status.size : completeSize(access, status)
   }
 
   async inspect(key: string): Promise<readonly EndpointReport[]> {

@@ -150,7 +150,7 @@ export class ClusterSearch {
     const copy = this.#copyIn(survey)
     const silent = survey.unreachable.length > 0 ? `; ${survey.unreachable.join(', ')} did not answer` : ''
     if (copy === undefined)
-      return `no endpoint has cluster ${clusterId}: ${describeViews(survey.views)}${silent}. Check --etcd. If etcd has lost its data, stop the members, and ${RESUME_HELP}`
+      return `no endpoint has cluster ${clusterId} under ${this.#session.keys.prefix}: ${describeViews(survey.views)}${silent}. Check --etcd and --etcd-prefix. If etcd has lost its data, stop the members, and ${RESUME_HELP}`
     const ids = `from ${copy.control.cluster.etcdClusterId} to ${copy.etcdClusterId}`
     return `etcd's cluster id has changed ${ids} at ${copy.endpoint}${silent}. ${MOVE_HELP}`
   }

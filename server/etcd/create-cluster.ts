@@ -44,10 +44,17 @@ export function vacancy<T>({ views, refusal, damage }: Survey): Verdict<T> {
   return views[0] === undefined ? { waitingFor: 'waiting for etcd to answer' } : { vacant: views[0] }
 }
 
+interface Search<T> extends Waiting {
+  readonly sought: (view: View) => boolean
+  readonly judge: (survey: Survey) => Verdict<T>
+  /** A vacancy is likely, so every survey is wide. Each one waits for a node that hangs. */
+  readonly wide?: boolean
+}
+
 /** Surveys until `judge` has found something, or a vacancy that a wide survey confirms. It then pins that etcd. */
 export async function awaitVerdict<T>(
   session: EtcdSession,
-  { sought, judge, onWaiting }: { sought: (view: View) => boolean; judge: (survey: Survey) => Verdict<T> } & Waiting,
+  { sought, judge, onWaiting, wide = false }: Search<T>,
 ): Promise<Exclude<Verdict<T>, { waitingFor: string }>> {
   const { etcd, keys, clock } = session
   etcd.pin(null)
@@ -58,8 +65,8 @@ export async function awaitVerdict<T>(
     const ends = result.results[0]!.length
     if (ends === last.ends && clock.monotonicMs() - last.atMs < SURVEY_MS) continue
     // If the cluster exists, a single connection might lead to a frozen node and delay the start.
-    let verdict = judge(await surveyEtcd(session, { sought, wide: ends > last.ends }))
-    if ('vacant' in verdict) verdict = judge(await surveyEtcd(session, { sought, wide: true }))
+    let verdict = judge(await surveyEtcd(session, { sought, wide: wide || ends > last.ends }))
+    if ('vacant' in verdict && !wide) verdict = judge(await surveyEtcd(session, { sought, wide: true }))
     if ('vacant' in verdict) etcd.pin(verdict.vacant.etcdClusterId)
     if (!('waitingFor' in verdict)) return verdict
     onWaiting(verdict.waitingFor)

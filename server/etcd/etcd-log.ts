@@ -44,13 +44,14 @@ import { Registration } from './registration.js'
 import { removeMember } from './remove-member.js'
 import type { EtcdSession } from './session.js'
 import type { SpaceOptions } from './space-check.js'
-import { SpaceMonitor } from './space-monitor.js'
+import { type SavedSpace, SpaceMonitor } from './space-monitor.js'
 
 export interface EtcdLogOptions extends SpaceOptions {
   /** Closed with the log. */
   readonly session: EtcdSession
   readonly store: Store
   readonly transport: Transport
+  readonly savedSpace: SavedSpace
   /** The address at which other members reach this one. */
   readonly address: string
   /** Called on an unrecoverable error. The process must exit. */
@@ -132,7 +133,7 @@ export class EtcdLog implements ReplicatedLog {
     const shared = { session, store, self: this.#self, links: this.#links, nowMs: this.#nowMs, fatal: this.#fail }
     this.#history = new HistoryFetcher({ ...shared, configuration })
     this.#registration = new Registration(session, this.#self, options.address)
-    this.#space = new SpaceMonitor(session, options)
+    this.#space = new SpaceMonitor(session, options, options.savedSpace)
     this.#timeSlicer = new TimeSlicer(clock, () => this.#input(() => {}))
     this.#reads = new ReadBarriers({
       nowMs: () => clock.monotonicMs(),

@@ -35,6 +35,9 @@ const withoutLast = (result: TransactionResult): TransactionResult => ({
   results: result.results.slice(0, -1),
 })
 
+/** Until a member has found its cluster anywhere, a wrong setting is more likely than a stray node. */
+const PREFIX_HELP = 'check --etcd-prefix and --etcd'
+
 /** What etcd charges for a put, in addition to its key and value. */
 const PUT_OVERHEAD_BYTES = 256
 
@@ -123,10 +126,10 @@ export class GuardedEtcd implements Etcd {
     return this.#etcd.watch(range, revision, listener)
   }
 
-  async size(): Promise<DatabaseSize> {
+  async size(options?: { readonly quick: boolean }): Promise<DatabaseSize> {
     if (this.suspended !== null) throw this.suspended
     if (this.#guard !== null && this.cluster === null) await this.#locate(this.#guard)
-    return this.#etcd.size().catch(this.#rethrow)
+    return this.#etcd.size(options).catch(this.#rethrow)
   }
 
   /** `key` must be `control/cluster`. A node that lacks its value is foreign. */
@@ -188,7 +191,8 @@ export class GuardedEtcd implements Etcd {
     const result = await this.#etcd.transact({ success: [{ kind: 'get', key: this.#keys.cluster }] })
     const cluster = parseCluster(result.results[0]?.[0]?.value)
     if (this.cluster !== null) return
-    if (cluster?.clusterId !== clusterId) this.#reject(endpoint, `does not hold cluster ${clusterId}`)
+    if (cluster?.clusterId !== clusterId)
+      this.#reject(endpoint, `does not hold cluster ${clusterId} under ${this.#keys.prefix}`, PREFIX_HELP)
     if (cluster.etcdClusterId !== result.clusterId)
       this.#reject(endpoint, `has the cluster id ${result.clusterId} instead of ${cluster.etcdClusterId}`)
     this.use(cluster)
@@ -218,9 +222,9 @@ export class GuardedEtcd implements Etcd {
     return result.succeeded ? withoutLast(result) : result
   }
 
-  #reject(endpoint: string, what: string): never {
+  #reject(endpoint: string, what: string, help?: string): never {
     this.disconnect(endpoint)
-    return this.#rethrow(new ForeignEtcdError(endpoint, what))
+    return this.#rethrow(new ForeignEtcdError(endpoint, what, help))
   }
 
   readonly #rethrow = (error: unknown): never => {

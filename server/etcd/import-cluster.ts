@@ -28,8 +28,8 @@ import { confirmation } from './guarded-etcd.js'
 import { positionOf } from './local-copy.js'
 import { ProgressLog } from './progress-log.js'
 import type { EtcdSession } from './session.js'
-import { uploadSnapshot } from './snapshots.js'
-import { checkSpace, type SpaceOptions } from './space-check.js'
+import { type SnapshotUpload, uploadSnapshot } from './snapshots.js'
+import { checkSpace, findShortage, type SpaceOptions } from './space-check.js'
 import { hasCluster, isOriginal, type Survey, type View } from './survey.js'
 
 /** A server is down while it checks etcd, so it gives up after this many times `--etcd-timeout`. */
@@ -44,14 +44,28 @@ export interface ImportSource extends Waiting {
   readonly self: PeerId
 }
 
-/** Where a server's directory is being imported. */
-export interface ImportTarget {
-  /** Tells this import from one of a copy of the directory. */
-  readonly importId: string
+/** A prefix in one etcd. */
+export interface EtcdLocation {
   readonly etcdClusterId: string
   readonly prefix: string
   /** For messages. Endpoints may change, so only the id identifies etcd. */
   readonly endpoint: string
+}
+
+/** What a restored directory has recorded about its import, and how it records more. */
+export interface RestoreMarks {
+  /** Where other members may have served its state. */
+  readonly target: EtcdLocation | null
+  /** Runs once the prefix is known to be usable, before anything is written. */
+  readonly onAccepted: () => Promise<void>
+  /** Must record `target` durably. Runs before the write that lets other members join. */
+  readonly onUploaded: (target: EtcdLocation) => Promise<void>
+}
+
+/** Where a server's directory is being imported. */
+export interface ImportTarget extends EtcdLocation {
+  /** Tells this import from one of a copy of the directory. */
+  readonly importId: string
   /** The size of the snapshot, for progress. */
   readonly bytes: number
 }
@@ -61,29 +75,49 @@ type ClaimRule = (control: Control, etcdClusterId: string) => Promise<ClusterVal
 
 /**
  * Imports a restored directory. The prefix must be empty, halted, copied from another etcd or hold an incomplete import.
- * `onAccepted` runs once the prefix is known to be usable, before anything is written. Throws EtcdClusterError.
+ * A directory that has a target can only finish its import there, or join it. Throws EtcdClusterError.
  */
 export async function importRestored(
   session: EtcdSession,
   source: ImportSource,
-  onAccepted: () => Promise<void>,
+  { target, onAccepted, onUploaded }: RestoreMarks,
 ): Promise<void> {
   const { clusterId } = source.store.recovered.identity
+  if (target !== null && target.prefix !== session.keys.prefix) throw importedError(session, target)
   const isJoinable = (control: Control): boolean => control.end !== null && !awaitsImporter(control)
   const isImported = (control: Control): boolean => isJoinable(control) && control.cluster?.clusterId === clusterId
   if (await findImported(session, source, (view) => isImported(view.control))) return onAccepted()
+  const bytes = await measureState(session, source.store)
   const leader = await claimPrefix(session, source, async (control, etcdClusterId) => {
     const { cluster, halted } = control
+    if (target !== null && (target.etcdClusterId !== etcdClusterId || cluster?.clusterId !== clusterId))
+      throw importedError(session, target)
     if (!isImported(control) && isJoinable(control) && cluster?.etcdClusterId === etcdClusterId && halted === null)
       throw new EtcdClusterError(
         `cannot import this restored directory: etcd already has cluster ${cluster.clusterId} under ${session.keys.prefix}. ` +
           'If this directory replaces that cluster, stop its members and delete its keys. Choose another --etcd-prefix only if it is an unrelated cluster',
       )
+    const shortage = isImported(control) ? null : await findShortage(session, bytes)
+    if (shortage !== null) throw new EtcdClusterError(`cannot import this restored directory: ${shortage}`)
     await onAccepted()
     return isImported(control) ? null : { layout: LAYOUT, clusterId, etcdClusterId }
   })
-  if (leader !== null) await uploadState(session, source, leader, null)
+  if (leader !== null)
+    await uploadState(session, source, { leader, bytes, beforeSwitch: () => onUploaded(locationOf(session)) })
 }
+
+const importedError = ({ keys, etcd }: EtcdSession, target: EtcdLocation): EtcdClusterError =>
+  new EtcdClusterError(
+    `this restored directory was already imported into ${describeTarget(target)}, and its cluster is not under ${keys.prefix} at ${etcd.endpoint}: correct --etcd and --etcd-prefix. ` +
+      'To start over, stop all members, delete the keys of that import, and restore or recover into a new directory',
+  )
+
+/** Valid once a survey has pinned etcd. */
+const locationOf = ({ etcd, keys }: EtcdSession): EtcdLocation => ({
+  etcdClusterId: etcd.etcdClusterId!,
+  prefix: keys.prefix,
+  endpoint: etcd.endpoint,
+})
 
 /**
  * Checks that a server can be imported, and reserves the prefix for it, which is also the trial write. Nobody can join
@@ -94,7 +128,7 @@ export async function reservePrefix(
   source: ImportSource & SpaceOptions,
   hasUsage: boolean,
 ): Promise<ImportTarget> {
-  const { keys, etcd, limits, telemetry } = session
+  const { etcd, limits, telemetry } = session
   const { identity, lastIndex } = source.store.recovered
   const bytes = await measureState(session, source.store)
   const reserve: ClaimRule = async (control, etcdClusterId) => {
@@ -128,8 +162,7 @@ export async function reservePrefix(
   } finally {
     cancelTimer()
   }
-  const importId = session.nonce()
-  return { importId, etcdClusterId: etcd.etcdClusterId!, prefix: keys.prefix, endpoint: etcd.endpoint, bytes }
+  return { importId: session.nonce(), ...locationOf(session), bytes }
 }
 
 /**
@@ -151,7 +184,8 @@ export async function importServer(
   if (session.keys.prefix !== target.prefix) throw otherTargetError(session.keys.prefix)
   const isOwn = ({ cluster }: Control): boolean => cluster?.importId === importId && cluster.importIndex === importIndex
   const isImported = (view: View): boolean => hasCluster(view) && isOriginal(view) && isOwn(view.control)
-  if (await findImported(session, source, isImported)) return
+  // Directly after the reservation, its survey still holds, and has pinned etcd.
+  if (session.etcd.etcdClusterId === null && (await findImported(session, source, isImported))) return
   const leader = await claimPrefix(session, source, async (control, etcdClusterId) => {
     if (etcdClusterId !== target.etcdClusterId)
       throw otherTargetError(`etcd ${etcdClusterId} at ${session.etcd.endpoint}`)
@@ -159,10 +193,10 @@ export async function importServer(
     if (isOwn(control) && control.end !== null) return null
     return { layout: LAYOUT, clusterId: identity.clusterId, etcdClusterId, importIndex, importId }
   })
-  if (leader !== null) await uploadState(session, source, leader, target.bytes)
+  if (leader !== null) await uploadState(session, source, { leader, bytes: target.bytes })
 }
 
-const describeTarget = ({ prefix, etcdClusterId, endpoint }: Omit<ImportTarget, 'importId'>): string =>
+const describeTarget = ({ prefix, etcdClusterId, endpoint }: EtcdLocation): string =>
   `${prefix} of etcd ${etcdClusterId} at ${endpoint}`
 
 /** Whether the prefix is empty, or only reserved for this state or an older one. */
@@ -204,7 +238,7 @@ async function findImported(
   sought: (view: View) => boolean,
 ): Promise<boolean> {
   const judge = (survey: Survey): Verdict<true> => (survey.views.some(sought) ? { found: true } : vacancy(survey))
-  return 'found' in (await awaitVerdict(session, { sought, judge, onWaiting }))
+  return 'found' in (await awaitVerdict(session, { sought, judge, onWaiting, wide: true }))
 }
 
 /**
@@ -260,12 +294,11 @@ async function measureState({ limits, telemetry, clock }: EtcdSession, store: St
   }
 }
 
-/** `end` is written last, so no member joins before the snapshot is complete. `bytes` is its size, if that is known. */
+/** `end` is written last, so no member joins before the snapshot is complete. `bytes` is its size. */
 async function uploadState(
   session: EtcdSession,
   { store }: ImportSource,
-  leader: Uint8Array,
-  bytes: number | null,
+  { bytes, ...upload }: Pick<SnapshotUpload, 'leader' | 'beforeSwitch'> & { readonly bytes: number },
 ): Promise<void> {
   const { keys, limits, telemetry, clock } = session
   // The log in etcd must continue the directory's own, so it keeps the nonce that the directory has recorded.
@@ -273,17 +306,16 @@ async function uploadState(
   const end = { index, term, nonce: nonce || session.nonce(), logBytes: 0 }
   const snapshot = await store.snapshot(limits.snapshotEvents)
   if (snapshot.head.index !== index) throw new Error(`the checkpoint does not include entry ${index}`)
-  const total = bytes === null ? {} : { bytes }
-  telemetry.log('info', 'importing into etcd', { prefix: keys.prefix, rows: snapshot.head.rows, ...total })
+  telemetry.log('info', 'importing into etcd', { prefix: keys.prefix, rows: snapshot.head.rows, bytes })
   const progress = new ProgressLog(telemetry, 'importing into etcd', () => clock.monotonicMs())
   const written = await uploadSnapshot(session, {
     snapshot,
     folder: keys.snapshotFolder(term, 0),
     end,
     current: null,
-    leader,
+    ...upload,
     wanted: () => true,
-    onProgress: (bytesWritten) => progress.report({ bytesWritten, ...total }),
+    onProgress: (bytesWritten) => progress.report({ bytesWritten, bytes }),
     atSwitch: [{ kind: 'put', key: keys.end, value: encodeValue(end) }],
   })
   if (written !== null) return

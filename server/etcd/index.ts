@@ -3,6 +3,7 @@ export { EtcdClusterError } from './control.js'
 export { findOrCreateCluster } from './create-cluster.js'
 export { EtcdLog } from './etcd-log.js'
 export {
+  type EtcdLocation,
   type ImportSource,
   type ImportTarget,
   importRestored,
@@ -15,3 +16,4 @@ export { ETCD_LIMITS, type EtcdLimits } from './limits.js'
 export { type MoveReport, resumeAfterMove } from './move.js'
 export { EtcdSession } from './session.js'
 export { checkSpace, type SpaceOptions, type SpaceVerdict } from './space-check.js'
+export type { SavedSpace, SpaceReading } from './space-monitor.js'

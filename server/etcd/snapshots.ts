@@ -23,6 +23,8 @@ export interface SnapshotUpload {
   readonly wanted: () => boolean
   /** Receives the bytes written so far. */
   readonly onProgress?: (bytes: number) => void
+  /** Runs once all chunks are written. */
+  readonly beforeSwitch?: () => Promise<void>
   /** Also executed by the switch. */
   readonly atSwitch?: readonly Operation[]
 }
@@ -42,7 +44,7 @@ function obsoleteRanges(keys: Keys, previous: SnapshotValue | null): readonly Ke
 /** Returns the snapshot's new value, or null if the leader or the current snapshot changed. Closes the snapshot. */
 export async function uploadSnapshot(
   session: EtcdSession,
-  { snapshot, folder, end, current, leader, wanted, onProgress, atSwitch = [] }: SnapshotUpload,
+  { snapshot, folder, end, current, leader, wanted, onProgress, beforeSwitch, atSwitch = [] }: SnapshotUpload,
 ): Promise<Stored<SnapshotValue> | null> {
   const { keys } = session
   const chunks = keys.chunksOf(folder)
@@ -65,6 +67,7 @@ export async function uploadSnapshot(
       bytes += chunk.length
       onProgress?.(bytes)
     }
+    if (beforeSwitch !== undefined) await beforeSwitch()
     const { index, term } = snapshot.head
     const value = withBytes({ index, term, nonce: end.nonce, logBytes: end.logBytes, folder, bytes })
     const trims = obsoleteRanges(keys, current).map(deletion)

@@ -17,6 +17,9 @@ export type SpaceVerdict =
 /** Two snapshots are kept while a third is written. */
 const SNAPSHOT_COPIES = 3
 
+/** A check waits this long for the sizes of all nodes, and then makes do with the node in use. */
+const ALL_NODES_MS = 2_000
+
 export const mib = (bytes: number): string => `${Math.round(bytes / 1_048_576)} MiB`
 
 /** Undefined if none of the quotas is known. */
@@ -39,17 +42,13 @@ export function describeAlarms(alarms: readonly string[]): string | null {
  * clients. Writes nothing, and makes one attempt.
  */
 export async function checkSpace(
-  { etcd, keys, limits }: EtcdSession,
+  session: EtcdSession,
   { bytes, hasUsage }: { readonly bytes: number; readonly hasUsage: boolean },
   options: SpaceOptions = {},
 ): Promise<SpaceVerdict> {
-  const sizes: DatabaseSize[] = (await etcd.inspect(keys.cluster)).flatMap(({ size }) => size ?? [])
-  try {
-    if (sizes.length === 0) sizes.push(await etcd.size())
-  } catch (error) {
-    if (!(error instanceof EtcdError)) throw error
-    return { outcome: 'unknown', reason: `the size of etcd is unknown: ${error.message}` }
-  }
+  const { limits } = session
+  const sizes = await readSizes(session)
+  if (sizes instanceof EtcdError) return { outcome: 'unknown', reason: `the size of etcd is unknown: ${sizes.message}` }
   const full = (reason: string): SpaceVerdict => ({ outcome: 'full', reason })
   const alarm = describeAlarms([...new Set(sizes.flatMap(({ alarms = [] }) => alarms))])
   if (alarm !== null) return full(alarm)
@@ -65,4 +64,32 @@ export async function checkSpace(
   const crowded = sizes.find((size) => size.fileBytes + writeBytes >= (size.quotaBytes ?? quotaBytes))
   if (crowded === undefined) return { outcome: 'fits' }
   return full(`etcd's file of ${mib(crowded.fileBytes)} has reached its quota: run "etcdctl defrag --cluster"`)
+}
+
+/**
+ * Why writing `bytes` is certain to raise NOSPACE, which stops every program that uses etcd; otherwise null. Unlike
+ * `checkSpace`, it demands no reserve, because a restore is urgent.
+ */
+export async function findShortage(session: EtcdSession, bytes: number): Promise<string | null> {
+  const sizes = await readSizes(session)
+  for (const { usedBytes, quotaBytes = Number.POSITIVE_INFINITY } of sizes instanceof EtcdError ? [] : sizes)
+    if (usedBytes + bytes >= quotaBytes)
+      return (
+        `etcd uses ${mib(usedBytes)} of its ${mib(quotaBytes)} quota, and the state needs ${mib(bytes)} more: ` +
+        'delete the keys of the old cluster and compact etcd, or raise its quota'
+      )
+  return null
+}
+
+/** At least one size, or why there is none. */
+async function readSizes(session: EtcdSession): Promise<readonly DatabaseSize[] | EtcdError> {
+  const { etcd, keys } = session
+  const late = session.sleep(session.extend(ALL_NODES_MS, 4)).then(() => [])
+  const sizes = (await Promise.race([etcd.inspect(keys.cluster), late])).flatMap(({ size }) => size ?? [])
+  try {
+    return sizes.length > 0 ? sizes : [await etcd.size()]
+  } catch (error) {
+    if (error instanceof EtcdError) return error
+    throw error
+  }
 }

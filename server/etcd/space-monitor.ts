@@ -3,7 +3,7 @@
  * program too.
  *
  * Invariants: a reading is shown only while it is fresh. Limits change only with a new reading, so losing the size
- * lifts none of them, and imposes none.
+ * lifts none of them, and imposes none. Neither does a restart, which begins with the saved reading.
  */
 import { type DatabaseSize, EtcdError } from '../ports/index.js'
 import { MORE_SPACE_HELP } from './advice.js'
@@ -15,10 +15,24 @@ import type { EtcdSession } from './session.js'
 import { describeAlarms, mib, type SpaceOptions, smallest } from './space-check.js'
 
 const NO_ANSWER = 'etcd has not answered a query for it'
+const QUOTA_HELP = 'etcd reports none: serve /metrics at its client URL, or set --etcd-quota-bytes'
+
+export interface SpaceReading {
+  readonly usedBytes: number
+  /** Absent if etcd has not reported its quota. */
+  readonly quotaBytes?: number | undefined
+}
+
+/** Keeps a reading across restarts. */
+export interface SavedSpace {
+  readonly reading: SpaceReading | null
+  save(reading: SpaceReading): void
+}
 
 export class SpaceMonitor {
   readonly #session: EtcdSession
   readonly #givenQuotaBytes: number | undefined
+  readonly #saved: SavedSpace
   readonly #compactor: Compactor | null
   readonly #compaction: CompactionMonitor
   readonly #endpoints: EndpointMonitor
@@ -34,8 +48,11 @@ export class SpaceMonitor {
   #usedBytes = 0
   /** The smallest quota of any node, when one was last reported. */
   #reportedQuotaBytes: number | undefined
+  /** The saved quota, until the first reading. etcd may have been given another one since. */
+  #savedQuotaBytes: number | undefined
   /** The fresh reading shows an alarm. */
   #alarmed = false
+  #hasRead = false
   #busy = false
   #nowMs = 0
   #polledMs = Number.NEGATIVE_INFINITY
@@ -49,10 +66,13 @@ export class SpaceMonitor {
   /** The last probe's error, if etcd is out of space. */
   #probeFailure: string | null = null
 
-  constructor(session: EtcdSession, { quotaBytes, compact = false }: SpaceOptions) {
+  constructor(session: EtcdSession, { quotaBytes, compact = false }: SpaceOptions, saved: SavedSpace) {
     const { telemetry } = session
     this.#session = session
     this.#givenQuotaBytes = quotaBytes
+    this.#saved = saved
+    this.#savedQuotaBytes = saved.reading?.quotaBytes
+    this.#setLimits(saved.reading?.usedBytes ?? 0)
     this.#compactor = compact ? new Compactor(session) : null
     this.#compaction = new CompactionMonitor(session)
     this.#endpoints = new EndpointMonitor(session)
@@ -66,7 +86,8 @@ export class SpaceMonitor {
 
   /** Infinite if etcd has no quota. */
   get quotaBytes(): number {
-    return smallest([this.#givenQuotaBytes, this.#reportedQuotaBytes]) ?? this.#session.limits.quotaBytes
+    const reported = this.#reportedQuotaBytes ?? this.#savedQuotaBytes
+    return smallest([this.#givenQuotaBytes, reported]) ?? this.#session.limits.quotaBytes
   }
 
   /** Why writes are rejected, or null. */
@@ -103,7 +124,7 @@ export class SpaceMonitor {
   async #maintain(nowMs: number, leading: boolean): Promise<void> {
     const { etcd, limits } = this.#session
     try {
-      this.#setSize(await etcd.size())
+      this.#setSize(await etcd.size({ quick: this.#hasRead }))
       if (this.usageLow) this.#probe(nowMs)
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error
@@ -132,8 +153,8 @@ export class SpaceMonitor {
   }
 
   #setSize(size: DatabaseSize): void {
-    const { etcd, limits, telemetry } = this.#session
-    const before = this.level
+    const { etcd, telemetry } = this.#session
+    const { level: before, usageLow: wasUsageLow } = this
     const checked = this.#endpoints.sizes
     const own = checked.find(({ node }) => node === size.node)
     // The last check of the endpoints has the other nodes, and what a poll leaves out.
@@ -141,11 +162,14 @@ export class SpaceMonitor {
     this.size = size
     this.#readMs = this.#nowMs
     this.#failure = NO_ANSWER
-    this.#usedBytes = size.usedBytes
+    this.#savedQuotaBytes = undefined
     this.#reportedQuotaBytes = smallest(nodes.map(({ quotaBytes }) => quotaBytes)) ?? this.#reportedQuotaBytes
-    const share = size.usedBytes / this.quotaBytes
-    this.level = share >= limits.fullShare ? 'full' : share >= limits.lowShare ? 'low' : 'ok'
-    this.usageLow = share >= limits.usageShare || this.level !== 'ok'
+    if (!this.#hasRead && this.#reportedQuotaBytes === undefined && this.#givenQuotaBytes === undefined)
+      telemetry.log('warn', 'assuming the quota of etcd', { quotaBytes: this.quotaBytes, help: QUOTA_HELP })
+    this.#hasRead = true
+    this.#setLimits(size.usedBytes)
+    if (this.level !== before || this.usageLow !== wasUsageLow)
+      this.#saved.save({ usedBytes: size.usedBytes, quotaBytes: this.#reportedQuotaBytes })
     telemetry.gauge('etcd_file_bytes', size.fileBytes)
     telemetry.gauge('etcd_used_bytes', size.usedBytes)
     telemetry.gauge('etcd_quota_bytes', this.quotaBytes)
@@ -158,6 +182,14 @@ export class SpaceMonitor {
     if (before === 'ok') this.#probeFailure = null
     if (this.level === 'ok') telemetry.log('info', 'etcd has space again')
     else telemetry.log('error', 'etcd nearly full', { reason: this.problem })
+  }
+
+  #setLimits(usedBytes: number): void {
+    const { usageShare, lowShare, fullShare } = this.#session.limits
+    const share = usedBytes / this.quotaBytes
+    this.#usedBytes = usedBytes
+    this.level = share >= fullShare ? 'full' : share >= lowShare ? 'low' : 'ok'
+    this.usageLow = share >= usageShare || this.level !== 'ok'
   }
 
   /**

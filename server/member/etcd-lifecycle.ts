@@ -9,8 +9,9 @@ import { bootstrapEntry, type Machine } from '../machine/index.js'
 import type { Disk, Random, Transport } from '../ports/index.js'
 import { bootstrapDirectory, RESTORED_NONCE, type Store } from '../storage/index.js'
 import { ensureDirectoryId, initialConfiguration } from './bootstrap.js'
-import { markAsOnEtcd, readEngineMark } from './engine-file.js'
+import { markAsOnEtcd, readEngineMark, readRestoreTarget, writeRestoreTarget } from './engine-file.js'
 import { beginImport, resumeImport } from './etcd-import.js'
+import { openSpaceFile } from './etcd-space-file.js'
 import { PeeringError } from './peering.js'
 
 export interface EtcdMemberOptions extends SpaceOptions {
@@ -55,14 +56,22 @@ export async function openEtcdLog(
   const isRestored = placeholder && checkpointIndex === lastIndex && machine.configuration?.voters.join() === self
   const source = { ...options, store, self }
   const mark = await readEngineMark(disk, identity.directoryId)
+  if (mark.state === 'imported' && mark.target.prefix !== session.keys.prefix)
+    throw new PeeringError(
+      `this directory belongs to a cluster on etcd, and was imported into ${mark.target.prefix}, not ${session.keys.prefix}: correct --etcd-prefix`,
+    )
   if (mark.state === 'importing') await resumeImport(source, mark.target)
   else if (isRestored && mark.state !== 'imported')
-    await importRestored(session, source, () => markAsOnEtcd(disk, identity.directoryId))
+    await importRestored(session, source, {
+      target: await readRestoreTarget(disk, identity.directoryId),
+      onAccepted: () => markAsOnEtcd(disk, identity.directoryId),
+      onUploaded: (target) => writeRestoreTarget(disk, identity.directoryId, target),
+    })
   else if (mark.state === 'unmarked' && options.mayImport === true) await beginImport(source, machine)
   else if (mark.state === 'unmarked')
     throw new PeeringError(
       'this directory belongs to a cluster with built-in Raft. To move that cluster to etcd, start its only member ' +
         'with --etcd-import. To add a member to a cluster on etcd, start it with an empty directory',
     )
-  return new EtcdLog({ ...options, store, transport })
+  return new EtcdLog({ ...options, store, transport, savedSpace: await openSpaceFile(disk, session.telemetry) })
 }

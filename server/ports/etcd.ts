@@ -101,8 +101,8 @@ export class EtcdError extends Error {
 export class ForeignEtcdError extends EtcdError {
   readonly endpoint: string
 
-  constructor(endpoint: string, what: string) {
-    super('unavailable', `etcd at ${endpoint} ${what}: rejoin that node to its cluster, or remove it from --etcd`)
+  constructor(endpoint: string, what: string, help = 'rejoin that node to its cluster, or remove it from --etcd') {
+    super('unavailable', `etcd at ${endpoint} ${what}: ${help}`)
     this.endpoint = endpoint
   }
 }
@@ -120,10 +120,10 @@ export interface Etcd {
   /** Watches from `revision` on, and returns a function that cancels. Never calls the listener synchronously. */
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void
   /**
-   * The size of the node in use. Where the quota or the alarms need more requests, only the first call and `inspect`
-   * make them. Later calls may move to etcd's leader.
+   * The size of the node in use. Where the quota or the alarms need more requests, a `quick` call leaves them
+   * out. Later calls may move to etcd's leader.
    */
-  size(): Promise<DatabaseSize>
+  size(options?: { readonly quick: boolean }): Promise<DatabaseSize>
   /**
    * Reads `key` from every address of every endpoint, as a member that had just started would: over a new connection,
    * and with the credentials that are now in the files. Changes neither etcd nor the endpoint in use. Never rejects.

@@ -90,6 +90,7 @@ const inOtherEtcd = async ({ cluster, server }: Crash): Promise<string> => {
 
 const SERVES = /^serves$/
 const NO_LOG = /but etcd has no log under/
+const ELSEWHERE = /but etcd has no log under|was imported into \/other\/, not \/leasehold\//
 const MISTAKES = [
   {
     name: 'the old command line',
@@ -106,7 +107,11 @@ const MISTAKES = [
   {
     name: 'another prefix',
     run: ({ server }: Crash) => outcomeOf(server, { ...IMPORT, prefix: '/other/' }),
-    expected: { unmarked: SERVES, importing: /into \/leasehold\/ of etcd e7cd .*not into \/other\//, done: NO_LOG },
+    expected: {
+      unmarked: SERVES,
+      importing: /into \/leasehold\/ of etcd e7cd .*not into \/other\//,
+      done: /was imported into \/leasehold\/, not \/other\//,
+    },
     imports: true,
   },
   {
@@ -133,7 +138,7 @@ for (const { name, run, expected, imports } of MISTAKES)
       if (outcome === 'serves' && imports) {
         await assertNothingLost(t, server, more, when)
         server.kill()
-        t.match(await outcomeOf(server, IMPORT), NO_LOG, `it is imported only once, ${when}`)
+        t.match(await outcomeOf(server, IMPORT), ELSEWHERE, `it is imported only once, ${when}`)
         t.equal(bystander.state, 'starting', `the first prefix cannot be joined, ${when}`)
       } else {
         server.kill()

@@ -281,6 +281,38 @@ t.test('an etcd that is down, full or too small is rejected in bounded time', as
   t.equal(await outcomeOf(server, IMPORT), 'serves')
 })
 
+t.test('a node of etcd that hangs delays an import by one survey', async (t) => {
+  const { cluster, server } = await stoppedServer(t)
+  const hung = cluster.createEtcd(cluster.etcd.clusterId)
+  hung.outage = 'silent'
+  cluster.nodes = [cluster.etcd, hung]
+  const startedMs = cluster.time.nowMs
+  const client = cluster.etcdClient(launch(server, IMPORT))
+  const inspect = client.inspect.bind(client)
+  client.inspect = (key) => new Promise((resolve) => cluster.time.after(6_000, () => resolve(inspect(key))))
+  await cluster.waitFor('it serves or exits', () => server.ready || server.failure !== null)
+  t.equal(server.failure, null)
+  t.ok(cluster.time.nowMs - startedMs < 9_000, `it serves after ${cluster.time.nowMs - startedMs} ms`)
+  t.equal(server.logged('cannot check that the state fits into etcd'), 0)
+})
+
+t.test('a backup that would fill etcd is rejected before it raises the alarm', async (t) => {
+  const { cluster, server } = await stoppedServer(t)
+  const { etcd } = cluster
+  await outcomeOf(server, null)
+  await acquireMany(server, 'more', 100)
+  const restored = await restoredFrom(server, 'n1')
+  await server.stop()
+  server.disk = restored
+  Object.assign(etcd, { quotaBytes: 5_000, reportsQuota: true })
+  launch(server, {})
+  await cluster.advance(1_000)
+  t.same([etcd.alarm, allKeys(cluster), await stateOf(server.disk)], [false, [], 'unmarked'])
+  t.match(await server.exited(), /cannot import this restored directory: etcd uses .* the state needs/)
+  etcd.quotaBytes = 100_000
+  t.equal(await outcomeOf(server, {}), 'serves')
+})
+
 t.test('an etcd that allows reads but no writes is rejected', async (t) => {
   const { cluster, server } = await stoppedServer(t)
   const execute = cluster.etcd.execute.bind(cluster.etcd)

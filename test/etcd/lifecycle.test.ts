@@ -8,6 +8,7 @@ import { virtualNetwork } from '../support/memory-cluster.js'
 import { raftEngine } from '../support/memory-member.js'
 import { acquireMany, Cluster, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS, standaloneEngine } from './support/engines.js'
+import { outcomeOf } from './support/import.js'
 import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
@@ -287,6 +288,58 @@ t.test('an import can be interrupted at every write, and nobody joins before it 
   }
 })
 
+t.test('a restored directory that others may have served is not imported a second time', async (t) => {
+  const raft = await onRaft(t)
+  await raft.leader.acquire('lease')
+  const restored = await restoredFrom(raft.leader, 'n1')
+  const refusal = /already imported into \/leasehold\/ of etcd \w+ at http.*into a new directory$/
+  for (let writes = 1, serving = false; !serving; writes++) {
+    const cluster = await onModel(t, 0)
+    const importer = launchOn(cluster, restored.copy({ unsynced: 'kept' }))
+    let left = writes
+    cluster.etcd.committed = () => --left === 0 && importer.kill()
+    await cluster.waitFor('it is killed', () => importer.state === 'stopped')
+    serving = cluster.etcd.get(KEYS.log).length > 0
+    if (cluster.read(KEYS.end) === null) {
+      t.equal(await outcomeOf(importer, { prefix: '/second/' }), 'serves', `after ${writes} writes, nobody can join`)
+      continue
+    }
+    const keys = everything(cluster)
+    t.match(await outcomeOf(importer, { prefix: '/second/' }), refusal, `another prefix, after ${writes} writes`)
+    t.same(everything(cluster), keys)
+    cluster.nodes = [cluster.createEtcd('beef')]
+    t.match(await outcomeOf(importer, {}), refusal, 'another etcd')
+    cluster.nodes = [cluster.etcd]
+    cluster.etcd.delete({ key: '/', end: '0' })
+    t.match(await outcomeOf(importer, {}), refusal, 'a retired prefix')
+    await recoverQuorum(importer)
+    t.equal(await outcomeOf(importer, { prefix: '/second/' }), 'serves')
+  }
+})
+
+t.test('a restored directory that is killed before its last write finishes only that import', async (t) => {
+  const [raft, cluster] = [await onRaft(t), await onModel(t, 0)]
+  const importer = launchOn(cluster, await restoredFrom(raft.leader, 'n1'))
+  const interrupt = async (key: string): Promise<void> => {
+    const held = cluster.hold(importer, touches('put', { key }))
+    await cluster.waitFor(`it writes ${key}`, () => held.count > 0)
+    importer.kill()
+  }
+  await interrupt(KEYS.snapshots.key)
+  cluster.nodes = [cluster.createEtcd('beef')]
+  importer.launch()
+  await interrupt(KEYS.end)
+  const target = cluster.nodes
+  cluster.nodes = [cluster.etcd]
+  t.match(await outcomeOf(importer, {}), /already imported into \/leasehold\/ of etcd beef/, 'not an earlier attempt')
+  cluster.nodes = target
+  const intact = importer.disk.copy({ unsynced: 'kept' })
+  importer.disk.damageFile('restore-target', Buffer.from('{'))
+  t.match(await outcomeOf(importer, {}), /"restore-target".*is damaged/)
+  importer.disk = intact
+  t.equal(await outcomeOf(importer, {}), 'serves')
+})
+
 t.test('a restored directory is not imported over a live cluster, and stays usable', async (t) => {
   const cluster = await onModel(t, 1)
   await cluster.leader.acquire('lease')
@@ -319,7 +372,11 @@ t.test('a directory is rejected by the other engine, and by another cluster', as
   t.match(await launchOn(cluster, onRaftBefore.disk, 'n1').exited(), /belongs to a cluster with built-in Raft/)
   cluster.setup = { prefix: '/second/' }
   await (await cluster.start(1)).leader.stop()
-  t.match(await launchOn(cluster, onEtcdBefore.disk, 'n1').exited(), /but etcd has cluster \w+ under/)
+  const misplaced = launchOn(cluster, onEtcdBefore.disk, 'n1')
+  t.match(await misplaced.exited(), /but etcd has cluster \w+ under/)
+  const warnings = JSON.stringify(misplaced.telemetry.logs)
+  t.match(warnings, /does not hold cluster \w+ under \/second\/: check --etcd-prefix/)
+  t.notMatch(warnings, /rejoin/)
   t.notOk(cluster.read('/second/control/leader')!.halted)
   const standalone = new Cluster({ engine: standaloneEngine })
   t.match(await launchOn(standalone, onEtcdBefore.disk).exited(), /belongs to a cluster on etcd/)

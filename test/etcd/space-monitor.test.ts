@@ -3,6 +3,7 @@
 import { TestMachine } from '@leasehold/client/testing'
 import { checkSpace, ETCD_LIMITS, EtcdSession } from '@leasehold/server/etcd'
 import { silent } from '@leasehold/server/ports'
+import { diskError } from '@leasehold/server/storage'
 import t from '#tap'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
@@ -30,13 +31,14 @@ for (const [given, reported, expected] of [
   [4e9, Number.POSITIVE_INFINITY, 4e9],
 ] as const) {
   t.test(`the quota is ${expected} if the flag gives ${given} and etcd reports ${reported}`, async (t) => {
-    const cluster = await onModel(t, 1, given === undefined ? {} : { quotaBytes: given })
-    cluster.etcdClient(cluster.leader).size = async () => ({
+    const cluster = await onModel(t, 0, given === undefined ? {} : { quotaBytes: given })
+    cluster.etcdClient(cluster.add().launch()).size = async () => ({
       ...cluster.etcd.size,
       ...(reported && { quotaBytes: reported }),
     })
     await cluster.advance(2 * ETCD_LIMITS.spacePollMs)
     t.equal(cluster.leader.log.status.etcd?.quotaBytes, expected)
+    t.equal(cluster.leader.logged('assuming the quota of etcd'), Number(given === undefined && reported === undefined))
   })
 }
 
@@ -85,6 +87,53 @@ for (const [share, expected] of [
     t.same([shown().length, telemetry.gauges.get('etcd_size_unknown')], [3, 0])
   })
 }
+
+for (const [share, level] of [
+  [0.55, 'usage'],
+  [0.75, 'low'],
+  [0.95, 'full'],
+] as const) {
+  t.test(`the limit "${level}" outlasts a restart without a size, until a reading lifts it`, async (t) => {
+    const cluster = await onModel(t, 1)
+    const { etcd, leader: member } = cluster
+    const restart = async (): Promise<string> => {
+      member.kill()
+      member.launch()
+      await cluster.advance(UNTIL_READ_MS)
+      const { leading, spaceLow, usageSpaceLow } = member.log
+      return !leading ? 'full' : spaceLow ? 'low' : usageSpaceLow ? 'usage' : 'none'
+    }
+    Object.assign(etcd, { quotaBytes: QUOTA_BYTES, reportsQuota: true })
+    etcd.put('/other', new Uint8Array(share * QUOTA_BYTES))
+    await cluster.advance(UNTIL_READ_MS)
+    etcd.rootOnly.add('size')
+    t.same([await restart(), await restart()], [level, level])
+
+    const saved = await member.disk.readFile('etcd-space')
+    for (const lost of [null, Buffer.from('{'), Buffer.from('{}')]) {
+      member.disk.damageFile('etcd-space', lost)
+      t.equal(await restart(), 'none')
+    }
+
+    member.disk.damageFile('etcd-space', saved)
+    Object.assign(etcd, { quotaBytes: ETCD_LIMITS.quotaBytes, reportsQuota: false })
+    etcd.rootOnly.clear()
+    t.equal(await restart(), 'none', 'the saved quota does not outlast a reading')
+    etcd.rootOnly.add('size')
+    t.equal(await restart(), 'none')
+  })
+}
+
+t.test('a member that cannot save its limits applies them, and logs that', async (t) => {
+  const cluster = await onModel(t, 1, { quotaBytes: QUOTA_BYTES })
+  const { etcd, leader } = cluster
+  leader.disk.before = (step) => {
+    if (step.kind === 'replace') throw diskError('ENOSPC')
+  }
+  etcd.put('/other', new Uint8Array(0.75 * QUOTA_BYTES))
+  await cluster.advance(UNTIL_READ_MS)
+  t.same([leader.log.spaceLow, leader.logged(UNMANAGED)], [true, 1])
+})
 
 t.test('a member that has never learned the size serves, and reports that', async (t) => {
   const cluster = await onModel(t, 0)

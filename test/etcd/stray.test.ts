@@ -81,7 +81,7 @@ t.test('a running member outlasts a load balancer that offers only an empty etcd
   const [saved, { clusterId }] = [etcd.save(), etcd]
   etcd.restore(cluster.createEtcd('beef').save(), 'beef')
   await cluster.advance(LONG_MS)
-  t.match(leader.log.status.etcd?.problem, /^no endpoint has cluster \w+: etcd beef at .* has no cluster/)
+  t.match(leader.log.status.etcd?.problem, /^no endpoint has cluster \w+ under \S+: etcd beef at .* has no cluster/)
   t.equal(etcd.revision, 1)
   etcd.restore(saved, clusterId)
   await cluster.settled()
