@@ -1,7 +1,7 @@
 /**
- * `npm run mutants -- [--only TEXT] [--sample N] [--gate] [--jobs N]`: applies each mutant to a scratch copy and expects
- * a test to fail. Exits with 1 if a mutant survives or does not compile. `--sample` picks N mutants by TEST_SEED.
- * `--gate` runs only the tests that are in the gate.
+ * `npm run mutants -- [--only TEXT]... [--sample N] [--gate] [--jobs N]`: applies each mutant to a scratch copy and
+ * expects a test to fail. Exits with 1 if a mutant survives or does not compile. `--sample` picks N mutants by
+ * TEST_SEED. `--gate` runs only the tests that are in the gate.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -18,7 +18,7 @@ const JOBS_MAX = 8
 async function main(): Promise<number> {
   const { values } = parseArgs({
     options: {
-      only: { type: 'string' },
+      only: { type: 'string', multiple: true, default: [''] },
       sample: { type: 'string' },
       gate: { type: 'boolean' },
       jobs: { type: 'string', default: '2' },
@@ -28,10 +28,11 @@ async function main(): Promise<number> {
   if (!Number.isInteger(jobs) || jobs < 1 || jobs > JOBS_MAX) return usage(`--jobs must be 1 to ${JOBS_MAX}`)
   if (values.sample !== undefined && !/^[1-9]\d*$/.test(values.sample)) return usage('--sample must be 1 or more')
   const named = mutants
-    .filter((mutant) => mutant.name.includes(values.only ?? ''))
+    .filter((mutant) => values.only.some((text) => mutant.name.includes(text)))
     .map((mutant) => ({ ...mutant, tests: mutant.tests.filter((test) => !values.gate || kindOf(test) !== 'soak') }))
   const chosen = values.sample === undefined ? named : sample(named, Number(values.sample), SEED)
-  if (chosen.length === 0) return usage(`no mutant has ${JSON.stringify(values.only)} in its name`)
+  if (chosen.length === 0)
+    return usage(`no mutant has ${values.only.map((text) => JSON.stringify(text)).join(' or ')} in its name`)
   const results = await runAll(chosen, Math.min(jobs, chosen.length))
   const failed = results.filter(({ verdict }) => verdict !== 'caught').length
   console.log(`mutants: ${results.length - failed} passed, ${failed} failed`)

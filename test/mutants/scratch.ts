@@ -11,7 +11,8 @@ import { placesIn } from './place.js'
 import type { TestResult, Workspace } from './runner.js'
 
 const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
-const BUILD_LIMIT_MS = 120_000
+/** It only catches a hang: the first build takes minutes on a busy machine. */
+const BUILD_LIMIT_MS = 600_000
 const OUTPUT_CHARS_MAX = 20_000
 /** Enough cases to catch every mutant, a fixed seed and no time budget, so that a verdict is reproducible. */
 const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SEED: '1', TEST_UNTIL_MS: undefined }
@@ -78,7 +79,9 @@ export class Scratch implements Workspace {
   }
 
   async build(): Promise<string | null> {
-    const { code, output } = await run(this.directory, ['node_modules/typescript/bin/tsc', '-b'], BUILD_LIMIT_MS)
+    const compile = ['node_modules/typescript/bin/tsc', '-b']
+    const { code, output, timedOut } = await run(this.directory, compile, BUILD_LIMIT_MS)
+    if (timedOut) return `the compiler did not finish within ${BUILD_LIMIT_MS / 1_000} s`
     return code === 0 ? null : output || `the compiler ended with ${code}`
   }
 
