@@ -113,6 +113,14 @@ export const MOVE_ETCD: Recovery = {
   keepsId: true,
   cases: {
     ...RETIRING,
+    // An old member halts once it reaches one that is ahead of its etcd, so the moved members get other addresses.
+    'the prefix is neither deleted nor revoked': [
+      'splits',
+      both(
+        without(/etcdctl del|revoke-permission/),
+        replacing(/^start n/, (start) => [`${start} --peer-listen 127.0.0.1:${start.includes('n1') ? 7432 : 7433}`]),
+      ),
+    ],
     'the members keep running': [
       'stops',
       both(

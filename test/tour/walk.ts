@@ -16,7 +16,7 @@ import type { Step } from './steps.js'
 import { Terminal } from './terminal.js'
 
 /** The ports that examples use: the default port, and the following ones for more members. */
-const PORTS = Array.from({ length: 12 }, (_, at) => 7_420 + at)
+const PORTS = Array.from({ length: 14 }, (_, at) => 7_420 + at)
 /** The examples' short timeouts and refills, which a busy machine could reach, and what replaces them. */
 const PATIENT = [
   [/\b(wait|attemptTimeout): '\ds'/g, "$1: '1m'"],
