@@ -52,6 +52,13 @@ class TransportTest(Case):
         lease.renew()
         self.assertEqual(len(stub.requests), 1)
 
+    def test_a_member_that_is_down_does_not_hide_the_response_of_another(self):
+        stub = Stub(self, lambda request: problem(503, "NO_QUORUM", detail="etcd is unavailable"))
+        client = self.connect([stub.url, down := f"http://127.0.0.1:{free_port()}"], timeout=HANG)
+        client._transport._spend = lambda: False  # Each member is tried once.
+        message = str(self.fails("UNREACHABLE", client.quota("q").try_take))
+        self.assertRegex(message, f"^UNREACHABLE: {down}: .*; {stub.url} last .* NO_QUORUM: etcd is unavailable$")
+
     def test_the_budget_bounds_retries(self):
         stub = Stub(self, lambda request: problem(503, "OVERLOADED"))
         take, start = self.take(stub.url), time.monotonic()

@@ -319,6 +319,7 @@ class Transport:
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = 0
         refusal: LeaseholdError | None = None
+        last_response = ""
         while True:
             await self._admit(sending)
             if not cleanup:
@@ -343,8 +344,11 @@ class Transport:
                     state.budget = min(50.0, state.budget + 0.1)
                     return reply
                 error = reply.error()
+                last_response = f"{endpoint.url} last responded with {error}"
             except LeaseholdError as failure:
                 error = failure
+                if last_response and error.code == "UNREACHABLE":  # The member that is down may not be the cause.
+                    error.args = (f"{error}; {last_response}",)
             if late := await self._late_success(sending):
                 return late
             if error.code in _FAILOVER:
