@@ -26,7 +26,11 @@ const CAUSES: readonly (readonly [pattern: RegExp, kind: EtcdError['kind'], advi
   ],
   [/authentication failed/, 'denied', 'rejected the credentials: check --etcd-user and --etcd-password-file'],
   [/user name is empty/, 'denied', 'requires authentication: set --etcd-user and --etcd-password-file, or --etcd-cert'],
-  [PERMISSION_DENIED, 'denied', "denied the request: grant this user's role read and write access to the prefix"],
+  [
+    PERMISSION_DENIED,
+    'denied',
+    "denied the request: check --etcd-prefix. Unless a restore has retired that prefix, grant this user's role read and write access to it",
+  ],
   [
     /request is too large|grpc: received message larger than max/,
     'denied',

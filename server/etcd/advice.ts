@@ -2,11 +2,14 @@
 
 /** When too much of etcd's quota is in use. */
 export const MORE_SPACE_HELP =
-  'compact it (--etcd-compact, or its own auto-compaction), or raise its quota and --etcd-quota-bytes'
+  'compact it ("etcdctl compact" now, and its auto-compaction from then on), or raise its quota and --etcd-quota-bytes'
 
 /** After etcd has lost data, when all members have exited. */
 export const RESUME_HELP =
   'run "leasehold recover quorum" on the most complete member, start it on the new directory, and then start the others on empty directories'
+
+/** When the keys are gone. Recovering a cluster that was retired on purpose would start a second one. */
+export const MISSING_KEYS_HELP = `Check --etcd and --etcd-prefix. If a restore has replaced this cluster, use the new settings and an empty directory. Only if etcd has lost its data, stop the members, and ${RESUME_HELP}`
 
 /** When keys are damaged, although members may still be running. */
 export const REBUILD_HELP =

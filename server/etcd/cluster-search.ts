@@ -11,7 +11,7 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import { EtcdError, type ForeignEtcdError } from '../ports/index.js'
-import { MOVE_HELP, RESUME_HELP } from './advice.js'
+import { MISSING_KEYS_HELP, MOVE_HELP } from './advice.js'
 import { otherClusterError } from './control.js'
 import type { LocalCopy } from './local-copy.js'
 import { answerMove } from './move.js'
@@ -150,7 +150,7 @@ export class ClusterSearch {
     const copy = this.#copyIn(survey)
     const silent = survey.unreachable.length > 0 ? `; ${survey.unreachable.join(', ')} did not answer` : ''
     if (copy === undefined)
-      return `no endpoint has cluster ${clusterId} under ${this.#session.keys.prefix}: ${describeViews(survey.views)}${silent}. Check --etcd and --etcd-prefix. If etcd has lost its data, stop the members, and ${RESUME_HELP}`
+      return `no endpoint has cluster ${clusterId} under ${this.#session.keys.prefix}: ${describeViews(survey.views)}${silent}. ${MISSING_KEYS_HELP}`
     const ids = `from ${copy.control.cluster.etcdClusterId} to ${copy.etcdClusterId}`
     return `etcd's cluster id has changed ${ids} at ${copy.endpoint}${silent}. ${MOVE_HELP}`
   }

@@ -1,7 +1,7 @@
 /** The values of the control keys, which are JSON so that operators can read them. Pure. */
 import { checkPeerId, type PeerId } from '@leasehold/protocol'
 import type { KeyValue } from '../ports/index.js'
-import { REBUILD_HELP, RESUME_HELP } from './advice.js'
+import { MISSING_KEYS_HELP, REBUILD_HELP } from './advice.js'
 import type { Keys } from './keys.js'
 
 /** This member cannot use the cluster's keys, and retrying will not help. */
@@ -171,7 +171,7 @@ export function otherClusterError(
   const directory = `this data directory has the log of cluster ${clusterId} up to entry ${lastIndex}`
   return new EtcdClusterError(
     cluster === null || cluster.clusterId === clusterId
-      ? `${directory}, but etcd has no log under ${prefix}. Check --etcd and --etcd-prefix. If etcd has lost its data: ${RESUME_HELP}`
+      ? `${directory}, but etcd has no log under ${prefix}. ${MISSING_KEYS_HELP}`
       : `${directory}, but etcd has cluster ${cluster.clusterId} under ${prefix}. Check --etcd and --etcd-prefix. To join that cluster, start with an empty data directory`,
   )
 }

@@ -56,7 +56,8 @@ export class Halt {
     const explain = (): string =>
       `the cluster is halted, because etcd was restored or has lost data: ${reason}. ` +
       `This member has ${this.#hasLostEntries ? 'entries that etcd has lost' : 'only what etcd has'}, up to entry ${copy.appliedIndex}. ` +
-      `${isLoss ? 'To resume' : `${MOVE_HELP}. Otherwise`}, ${RESUME_HELP}. Prefer a member with lost entries, and then the highest entry`
+      'If the cluster runs on another etcd or prefix, use its settings, and recover nothing. ' +
+      `${isLoss ? 'To resume here' : `${MOVE_HELP}. Otherwise`}, ${RESUME_HELP}. Prefer a member with lost entries, and then the highest entry`
     Promise.all([this.#recorded, copy.checkpoint()]).then(() => fatal(new EtcdClusterError(explain())), fatal)
   }
 

@@ -34,6 +34,9 @@ import { hasCluster, isOriginal, type Survey, type View } from './survey.js'
 
 /** A server is down while it checks etcd, so it gives up after this many times `--etcd-timeout`. */
 const CHECK_TIMEOUTS = 3
+/** It gives up sooner after this many denials in a row. Each goes to the next endpoint, and all take about a second. */
+const CHECK_DENIALS = 7
+const CHECK_POLL_MS = 100
 
 /** Ends the error of every check that leaves a server as it was. */
 export const NOTHING_MOVED = 'Nothing was moved: the server still starts without --etcd'
@@ -128,7 +131,7 @@ export async function reservePrefix(
   source: ImportSource & SpaceOptions,
   hasUsage: boolean,
 ): Promise<ImportTarget> {
-  const { etcd, limits, telemetry } = session
+  const { etcd, clock, limits, telemetry } = session
   const { identity, lastIndex } = source.store.recovered
   const bytes = await measureState(session, source.store)
   const reserve: ClaimRule = async (control, etcdClusterId) => {
@@ -146,21 +149,25 @@ export async function reservePrefix(
     waitingFor = what
     source.onWaiting(what)
   }
-  let timeout: EtcdClusterError | null = null
-  const cancelTimer = session.clock.after(waitMs, () => {
-    const reason = session.problem ?? waitingFor
-    timeout = new EtcdClusterError(
-      `cannot import this server: no write to etcd succeeded within ${waitMs / 1_000} s: ${reason}. ${NOTHING_MOVED}`,
-    )
+  let failure: EtcdClusterError | null = null
+  const giveUp = (reason: string): void => {
+    failure ??= new EtcdClusterError(`cannot import this server: ${reason}. ${NOTHING_MOVED}`)
     session.close()
+  }
+  const cancelTimer = clock.after(waitMs, () =>
+    giveUp(`no write to etcd succeeded within ${waitMs / 1_000} s: ${session.problem ?? waitingFor}`),
+  )
+  const stopPolling = clock.every(CHECK_POLL_MS, () => {
+    if (session.denials >= CHECK_DENIALS) giveUp(session.problem!)
   })
   try {
     await findImported(session, { onWaiting }, () => false)
     await claimPrefix(session, source, reserve)
   } catch (error) {
-    throw timeout ?? error
+    throw failure ?? error
   } finally {
     cancelTimer()
+    stopPolling()
   }
   return { importId: session.nonce(), ...locationOf(session), bytes }
 }

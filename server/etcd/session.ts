@@ -47,6 +47,8 @@ export class EtcdSession {
   /** When etcd last answered, or the endpoint was last switched. */
   #progressMs = Number.NEGATIVE_INFINITY
   #closed = false
+  /** How many attempts in a row etcd has denied. */
+  denials = 0
 
   constructor({ etcd, prefix, clock, random, telemetry, electionTimeoutMs, limits }: SessionOptions) {
     this.keys = new Keys(prefix)
@@ -174,6 +176,7 @@ export class EtcdSession {
     if (this.#closed) return
     const atMs = this.clock.monotonicMs()
     this.#failure = { error, atMs }
+    this.denials = error.kind === 'denied' ? this.denials + 1 : 0
     if (this.#warned?.kind === error.kind && atMs - this.#warned.atMs < WARNING_INTERVAL_MS) return
     this.#warned = { kind: error.kind, atMs }
     this.telemetry.log('warn', 'etcd request failed', { reason: error.message })
@@ -200,6 +203,7 @@ export class EtcdSession {
   #onAnswer(result: TransactionResult): TransactionResult | null {
     if (this.#closed) return null
     this.#progressMs = this.clock.monotonicMs()
+    this.denials = 0
     const failure = this.#failure
     if (failure === null) return result
     if (failure.error.kind !== 'unavailable' && this.#progressMs - failure.atMs < WRITE_PROBLEM_MS) return result

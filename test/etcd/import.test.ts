@@ -320,7 +320,21 @@ t.test('an etcd that allows reads but no writes is rejected', async (t) => {
     if (transaction.success.some(({ kind }) => kind !== 'get')) throw new EtcdError('denied', 'permission denied')
     return execute(transaction, client)
   }
+  const startedMs = cluster.time.nowMs
   await assertRejected(t, server, 'permission denied')
+  t.ok(cluster.time.nowMs - startedMs < 3_000, 'well within the default TTL')
+})
+
+t.test('denials between answers do not end an import', async (t) => {
+  const { cluster, server } = await stoppedServer(t)
+  const execute = cluster.etcd.execute.bind(cluster.etcd)
+  let writes = 0
+  cluster.etcd.execute = (transaction, client) => {
+    const isWrite = transaction.success.some(({ kind }) => kind !== 'get')
+    if (isWrite && ++writes < 10 && writes !== 5) throw new EtcdError('denied', 'permission denied')
+    return execute(transaction, client)
+  }
+  t.equal(await outcomeOf(server, IMPORT), 'serves')
 })
 
 t.test('an unknown size of etcd is logged', async (t) => {
@@ -349,7 +363,7 @@ t.test('an emptied prefix is imported again before the import is done, and is da
   await server.acquire('later')
   await server.stop()
   cluster.etcd.delete({ key: '/', end: '0' })
-  t.match(await outcomeOf(server, IMPORT), /etcd has no log under .*recover quorum/)
+  t.match(await outcomeOf(server, IMPORT), /no log under .*If a restore has replaced this cluster.*recover quorum/)
   t.same(allKeys(cluster), [])
   await recoverQuorum(server)
   t.equal(await outcomeOf(server, IMPORT), 'serves')

@@ -12,7 +12,7 @@ import { outcomeOf } from './support/import.js'
 import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
-const HALTED = /the cluster is halted.*recover quorum/
+const HALTED = /the cluster is halted.*If the cluster runs on another etcd.*recover quorum/
 const votersOf = (member: Member): string[] => member.replica.state.configuration!.voters.map(memberOf).sort()
 const everything = (cluster: ModelCluster): unknown => cluster.etcd.get({ key: '/', end: '0' })
 
