@@ -24,6 +24,9 @@ const CLIENT: Variables = {
   LEASEHOLD_CREDENTIAL_FILE: '/keys/secure/admin.key',
 }
 
+/** `json` may repeat a command whose outcome is unknown. Without the idempotency key, it would find the lease held. */
+export const ACQUIRE = 'lease acquire job --holder one --ttl 1h --key job'
+
 export interface Result {
   readonly code: number | null
   readonly output: string

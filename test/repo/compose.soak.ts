@@ -5,7 +5,7 @@ import { networkUnavailable } from '#bench/system/network.js'
 import t, { containing } from '#tap'
 import { waitFor } from '../support/until.js'
 import { CREATE, ETCD_NODES, MEMBERS, readRepositoryFile } from './compose-file.js'
-import { ComposeProject } from './compose-project.js'
+import { ACQUIRE, ComposeProject } from './compose-project.js'
 
 /** Longer than it takes to create a cluster. */
 const WATCH_MS = 8_000
@@ -29,7 +29,7 @@ t.test('only the first command creates a cluster', { skip, timeout: 900_000 }, a
   await assertNothingForms('the variables were forgotten')
   await project.up(CREATE)
   await project.healthy()
-  const { token } = await project.json<{ token: number }>('n1', 'lease acquire job --holder one --ttl 1h')
+  const { token } = await project.json<{ token: number }>('n1', ACQUIRE)
   const { clusterId } = await project.json<{ clusterId: string }>('n1', 'status')
   const assertSameCluster = async (when: string, variables = {}) => {
     await project.up(variables)
