@@ -25,6 +25,9 @@ export interface NodeStatus {
   readonly isLeader: boolean | null
 }
 
+/** Captures the reason, between OpenSSL's codes and its source location. */
+const OPENSSL_ERROR = /:SSL routines:[^:]*:([^:]+):/
+
 /** 0 stands for a quota that is not reported, and a negative value for none. */
 const quotaOf = (bytes = 0): Pick<DatabaseSize, 'quotaBytes'> =>
   bytes === 0 ? {} : { quotaBytes: bytes < 0 ? Number.POSITIVE_INFINITY : bytes }
@@ -65,10 +68,16 @@ async function statusFromMetrics(access: NodeAccess): Promise<NodeStatus> {
     if (!fileBytes || !usedBytes || Math.min(fileBytes, usedBytes) < 0) throw new Error('it shows no database size')
     return { header, size: { node, fileBytes, usedBytes, ...quotaOf(rest.quotaBytes) }, isLeader: rest.isLeader === 1 }
   } catch (error) {
+    const { message } = error as Error
+    const reason = OPENSSL_ERROR.exec(message)?.[1] ?? message
+    // The open gRPC connection outlives a certificate that new connections fail on.
+    const advice = /certificate|altnames|unknown ca/i.test(reason)
+      ? 'check --etcd-cert, --etcd-ca and the certificate of etcd'
+      : 'serve /metrics at that URL, or upgrade etcd to 3.5.32 or 3.6.12'
     throw new EtcdError(
       'denied',
       `etcd at ${access.endpoint} reports its size only to the root role, and its /metrics cannot be used ` +
-        `(${(error as Error).message}): serve /metrics at that URL, or upgrade etcd to 3.5.32 or 3.6.12`,
+        `(${reason}): ${advice}`,
     )
   }
 }

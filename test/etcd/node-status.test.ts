@@ -80,6 +80,13 @@ t.test('a page without a size, or from a node of another etcd, is not used', asy
   }
 })
 
+t.test('a certificate that fails /metrics is named as the cause', async (t) => {
+  const access = node([])
+  const alert = '80A1:error:0A000412:SSL routines:ssl3_read_bytes:ssl/tls alert bad certificate:rec_layer_s3.c:916:42\n'
+  access.metrics.read = () => Promise.reject(new Error(alert))
+  await t.rejects(readStatus(access), { message: /\(ssl\/tls alert bad certificate\): check --etcd-cert/ })
+})
+
 async function readFrom(t: Test, listener: RequestListener, deadlineMs = HANG_MS): Promise<unknown> {
   const server = createServer(listener)
   const reader = new MetricsReader(`http://127.0.0.1:${await listenOnFreePort(t, server)}`, { deadlineMs })

@@ -19,11 +19,12 @@ export const status = command({
   notes: ['Exits 3 if the server is unreachable or not ready.'],
   async run({ settings, io }) {
     const http = connect(settings, io)
-    const ready = await http.request({ method: 'GET', path: '/readyz', expect: [503] })
+    const ready = await http.request<{ detail?: string }>({ method: 'GET', path: '/readyz', expect: [503] })
     const { body } = await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
     const problems = await readProblems(http)
     const summary = [
       ['ready', ready.status === 200 ? 'yes' : 'no'],
+      ...(ready.status === 200 ? [] : [['reason', ready.body.detail ?? 'unknown'] as const]),
       ['cluster', body.displayName ? `${body.displayName} (${body.clusterId})` : body.clusterId],
       ['leader', body.leader ?? 'none'],
       ['term', String(body.term)],

@@ -191,6 +191,9 @@ t.test("one member's status shows the other's problems, and metrics show them on
   issue('n2', 50)
   await shows(/^(?!.*A certificate of n2).*n2 cannot use/s)
   t.notMatch(first.process('n1').out() + second.process('n2').out(), /cannot manage the space/)
+
+  await etcd.nodes[0]!.kill()
+  await shows(/^ready +no\nreason +etcd is unavailable/m)
 })
 
 t.test('a member that cannot start says why, in the part that every caller gets', WITH_ETCD, async (t) => {
