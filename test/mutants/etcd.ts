@@ -67,4 +67,11 @@ export const etcdMutants: readonly Mutant[] = [
     replace: 'found.some(({ control }) => awaitsImporter(control) && control.end === null)',
     tests: ['test/etcd/import-crash.long.ts'],
   },
+  {
+    name: 'etcd: a restored directory ignores where it was imported',
+    violates: 'a restored directory becomes at most one cluster',
+    find: 'target: await readRestoreTarget(disk, identity.directoryId)',
+    replace: 'target: await readRestoreTarget(disk, identity.directoryId).then(() => null)',
+    tests: ['test/etcd/lifecycle.test.ts'],
+  },
 ]
