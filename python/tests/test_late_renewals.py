@@ -76,6 +76,8 @@ class BlockingTest(LateRenewalCase):
 
     def test_it_counts_at_once_while_a_later_attempt_is_waiting(self):
         def keep_waiting(sock, write, timeout):
+            if not write:
+                until(lambda: self.renewals)  # Or the stub could take the second attempt for the first.
             if len(self.renewals) > 1:
                 self.answer.set()
                 until(lambda: self.lease.remaining > TTL / 2)
