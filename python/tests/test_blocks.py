@@ -177,6 +177,18 @@ if sys.argv[1] == "kill":
                 self.assertEqual(holder.wait(120), code)
                 self.client.acquire(self.name, ttl=60, wait=60).release()
 
+    def test_an_exiting_program_releases_although_a_daemon_thread_has_the_lock(self):
+        program = f"""
+import threading, leasehold
+block = leasehold.Client("{self.member.url}", timeout=60).lease("{self.name}", ttl=600, renew_for=9000)
+block.__enter__()
+thread = threading.Thread(target=leasehold._runtime.lock().acquire)
+thread.start()
+thread.join()
+"""
+        subprocess.run([sys.executable, "-B", "-c", program], check=True, timeout=120)
+        until(lambda: not self.held())
+
 
 class LossSignalTest(BlockCase):
     @mock.patch.object(_watch, "_CHECK_INTERVAL", 0.01)

@@ -14,6 +14,7 @@ import math
 import os
 import select
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -30,7 +31,8 @@ def lock() -> _thread.RLock:
 
     gevent replaces `threading.RLock` with Python code, which an exception from a signal handler can leave locked.
     """
-    pid = os.getpid()
+    # At exit, a daemon thread can be stopped while it holds the lock, and finalizers still release leases.
+    pid = 0 if sys.is_finalizing() else os.getpid()
     return _locks.get(pid) or _locks.setdefault(pid, _thread.RLock())
 
 
