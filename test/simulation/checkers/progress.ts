@@ -43,13 +43,16 @@ export class ProgressChecker {
     this.#health = health
   }
 
-  /** Checks a call that has just ended. `failure` is null if it succeeded, or ended as its caller must expect. */
-  checkCall(subject: Subject, method: string, calledMs: number, failure: string | null): void {
-    if (!this.#appliesSince(subject, calledMs)) return
+  /**
+   * Checks a call that has just ended. `failure` is null if it succeeded, or ended as its caller must expect. `fromMs`
+   * is when the call began, or earlier, when the validity of the lease that it reports as lost did.
+   */
+  checkCall(subject: Subject, method: string, fromMs: number, failure: string | null): void {
+    if (!this.#appliesSince(subject, fromMs)) return
     this.counts.calls++
     this.#invariants.check(
       failure === null,
-      () => `no progress: ${method} of ${subject.name}, called at ${calledMs}, fails on a healthy cluster: ${failure}`,
+      () => `no progress: ${method} of ${subject.name}, judged from ${fromMs}, fails on a healthy cluster: ${failure}`,
     )
   }
 

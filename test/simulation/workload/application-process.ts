@@ -119,7 +119,9 @@ export class ApplicationProcess implements Subject {
       this.client.closed ||
       (error.code === 'ABORTED' && signal?.aborted === true) ||
       (error instanceof LeaseLostError && this.leases.wasEndedOnPurpose(error.token, error.reason))
-    this.sim.progress.checkCall(this, method, calledMs, isExpected ? null : `${error.code}: ${error.message}`)
+    // The stall or outage that has caused a loss may have ended before the call.
+    const fromMs = error instanceof LeaseLostError ? Math.min(calledMs, this.leases.renewedMs(error.token)) : calledMs
+    this.sim.progress.checkCall(this, method, fromMs, isExpected ? null : `${error.code}: ${error.message}`)
   }
 
   /** Blocks the event loop for `ms` of true time. */

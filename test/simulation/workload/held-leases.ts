@@ -23,6 +23,8 @@ export class HeldLeases {
   readonly #held = new Set<Lease>()
   /** Until when, in true time, each lease was last seen to be valid. */
   readonly #untilMs = new WeakMap<Lease, number>()
+  /** When the validity of each fencing token last began. */
+  readonly #renewedMs = new Map<number, number>()
   /** The functions that end the running work. */
   readonly #work = new Set<() => void>()
 
@@ -54,6 +56,7 @@ export class HeldLeases {
       // The remaining time is rounded down, so a smaller change is no renewal.
       if (leftMs === 0 || untilMs < this.#untilMs.get(lease)! + 2) continue
       this.#untilMs.set(lease, untilMs)
+      this.#renewedMs.set(lease.token, untilMs - lease.ttlMs)
       mutualExclusion.recordGrant(this.#process.name, lease.name, lease.token, untilMs)
     }
     this.observeEnds()
@@ -68,6 +71,11 @@ export class HeldLeases {
   /** Whether the holder or an operator ended the grant. */
   wasEndedOnPurpose(token: number, reason: string | null): boolean {
     return isGivenUp(reason) || this.#sim.mutualExclusion.wasRevoked(token)
+  }
+
+  /** When the grant's validity last began, or infinity if the application never had it. */
+  renewedMs(token: number): number {
+    return this.#renewedMs.get(token) ?? Number.POSITIVE_INFINITY
   }
 
   /** Call after a step of work that has kept the lease renewed. */
