@@ -33,6 +33,7 @@ import {
 import type { Endpoint, Endpoints } from './endpoints.js'
 import { LeaderFinder } from './leader-finder.js'
 import { PING_DELAY_MS } from './round-trips.js'
+import type { Socket } from './socket.js'
 import { StandbySockets } from './standby.js'
 
 /** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
@@ -440,8 +441,9 @@ export class ConnectionManager {
     const spare = this.open
     const soleEndpoint = endpoints.count === 1 && !spare
     const waitsInQueue = soleEndpoint || (!spare && this.#failures >= endpoints.count)
-    const policy = { handshakeMs: waitsInQueue ? HANDSHAKE_MS_MAX : HANDSHAKE_MS, waitsInQueue, soleEndpoint }
-    this.#startHandshake(endpoint, policy, identifyOnly)
+    const handshakeMs = waitsInQueue ? HANDSHAKE_MS_MAX : HANDSHAKE_MS
+    const adopt = spare || waitsInQueue ? undefined : (socket: Socket) => this.#standby.adopt(endpoint, socket)
+    this.#startHandshake(endpoint, { handshakeMs, waitsInQueue, soleEndpoint, adopt }, identifyOnly)
   }
 
   #startHandshake(endpoint: Endpoint, policy: HandshakePolicy, identifyOnly: boolean): void {

@@ -25,7 +25,7 @@ import type { StallMeter } from '../time/stall-meter.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
 import { COSTLY_FAILOVER_SILENCE_MS, RoundTrips } from './round-trips.js'
-import type { Dial, Socket } from './socket.js'
+import type { Dial, Socket, SocketEvents } from './socket.js'
 
 /** The handshake timeout, counted from the dial, while there are other endpoints to try. */
 export const HANDSHAKE_MS = 1_000
@@ -73,6 +73,8 @@ export interface HandshakePolicy {
   readonly soleEndpoint: boolean
   /** Provides a socket that is already open, instead of a new one. */
   readonly standby?: Dial | undefined
+  /** Takes over a socket that is still opening at the timeout, and returns the receiver of its further events. */
+  readonly adopt?: ((socket: Socket) => SocketEvents) | undefined
 }
 
 export class Connection {
@@ -92,12 +94,15 @@ export class Connection {
   #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
   #onClosed: (() => void) | null = null
+  #adopt: HandshakePolicy['adopt']
+  /** Receives the socket's events once it has been adopted. */
+  #adopter: SocketEvents | null = null
 
   /** Dials. No event is delivered before the constructor returns. */
   constructor(
     environment: TransportEnvironment,
     endpoint: Endpoint,
-    { handshakeMs, waitsInQueue, soleEndpoint, standby }: HandshakePolicy,
+    { handshakeMs, waitsInQueue, soleEndpoint, standby, adopt }: HandshakePolicy,
     hello: () => Hello,
     owner: ConnectionOwner,
   ) {
@@ -105,20 +110,25 @@ export class Connection {
     this.#environment = environment
     this.#owner = owner
     this.#hello = hello
+    this.#adopt = adopt
     const stallsMax = standby === undefined ? HANDSHAKE_STALLS_MAX : REPLY_STALLS_MAX
     this.#timer = environment.stalls.timeout(handshakeMs, stallsMax, () => this.#handshakeTimedOut(handshakeMs))
     const plain = dialAllowingStalls(environment)
     const dial = standby ?? (soleEndpoint ? hedgedDial(plain, environment.stalls) : plain)
     this.#socket = dial(endpoint.url, {
       reached: () => soleEndpoint && this.#extendHandshake(LINE_FIRST_WORD_MS),
-      inLine: () => waitsInQueue && this.#extendHandshake(LINE_WORD_MS),
-      opened: () => this.#sendHello(),
-      message: (bytes) => this.#message(bytes),
-      pong: () => this.#pong(),
+      inLine: () => {
+        // A member with a queue of connections gains from each one that leaves.
+        this.#adopt = undefined
+        if (waitsInQueue) this.#extendHandshake(LINE_WORD_MS)
+      },
+      opened: () => (this.#adopter === null ? this.#sendHello() : this.#adopter.opened()),
+      message: (bytes) => (this.#adopter === null ? this.#message(bytes) : this.#adopter.message(bytes)),
+      pong: () => (this.#adopter === null ? this.#pong() : this.#adopter.pong()),
       refused: (code, detail) => {
         if (this.#state === 'dialing') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
       },
-      ended: (reason) => this.#ended(reason),
+      ended: (reason) => (this.#adopter === null ? this.#ended(reason) : this.#adopter.ended(reason)),
     })
   }
 
@@ -196,7 +206,10 @@ export class Connection {
 
   #handshakeTimedOut(waitedMs: number): void {
     this.endpoint.timedOut = true
-    this.#fail(`${this.endpoint.url} did not complete the handshake within ${waitedMs} ms`)
+    const reason = `${this.endpoint.url} did not complete the handshake within ${waitedMs} ms`
+    if (!this.#helloSent) this.#adopter = this.#adopt?.(this.#socket) ?? null
+    if (this.#adopter === null) this.#fail(reason)
+    else this.#ended(reason)
   }
 
   #pingTimedOut(waitedMs: number): void {

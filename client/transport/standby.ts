@@ -3,6 +3,9 @@
  * TCP, TLS, upgrade) takes such a process one blocking step, and in a rolling restart the next member may stop before
  * the dial is complete. With a standby socket, a failover needs only the hello.
  *
+ * It also adopts the socket of a dial that has timed out, for a short time. If handshakes are slow at every member, that
+ * socket opens before the next dial does.
+ *
  * Invariants: a standby socket has sent no hello, so it is not the client's session on any member. It never keeps the
  * process alive.
  */
@@ -16,6 +19,8 @@ import type { Dial, Socket, SocketEvents } from './socket.js'
 /** With fewer endpoints, each gets several sockets: a DNS name or a load balancer may lead to several members. */
 const SOCKETS_MIN = 3
 const OPEN_MS = 3_000
+/** How long an adopted socket is kept, whether or not it opens. */
+const ADOPTED_MS = 2_000
 
 /** The place of one socket, which is dialed again whenever it has ended or been taken. */
 interface Slot {
@@ -38,6 +43,8 @@ export class StandbySockets {
   readonly #onOpen: () => void
   /** Empty unless sockets are being kept. */
   #slots: Slot[] = []
+  /** The slots of adopted sockets, which are never dialed again. */
+  readonly #adopted = new Set<Slot>()
   #untilMs = 0
   /** The least time between two dials of a slot. */
   #redialMs = 0
@@ -64,20 +71,30 @@ export class StandbySockets {
     this.#tick()
   }
 
+  /** Adopts a socket that has not opened yet, and returns the receiver of its events. */
+  adopt(endpoint: Endpoint, socket: Socket): SocketEvents {
+    const slot: Slot = { endpoint, dialedMs: Number.POSITIVE_INFINITY, spare: null }
+    this.#adopted.add(slot)
+    socket.hold(false)
+    return this.#fill(slot, () => socket, ADOPTED_MS)
+  }
+
   /**
    * Takes the open socket whose endpoint failed longest ago, avoiding `except` unless it is the only endpoint. Call
    * `dial` at once, to receive its events.
    */
   take(except: Endpoint | null): { readonly endpoint: Endpoint; readonly dial: Dial } | null {
     let best: Slot | null = null
-    for (const slot of this.#slots) {
+    for (const slot of [...this.#slots, ...this.#adopted]) {
       const { endpoint, spare } = slot
       if (!spare?.open || endpoint.wrongCluster || (endpoint === except && this.#endpoints.count > 1)) continue
       if (best === null || endpoint.failedMs < best.endpoint.failedMs) best = slot
     }
     if (best === null) return null
     const spare = best.spare!
+    spare.timeout.cancel()
     best.spare = null
+    this.#adopted.delete(best)
     this.#refill(best)
     const dial: Dial = (_url, events) => {
       spare.owner = events
@@ -90,7 +107,7 @@ export class StandbySockets {
   /** Closes the sockets that have not been taken. Safe to call twice. */
   close(): void {
     this.#timer?.cancel()
-    for (const slot of this.#slots.splice(0)) this.#drop(slot)
+    for (const slot of [...this.#slots.splice(0), ...this.#adopted]) this.#drop(slot)
   }
 
   readonly #tick = (): void => {
@@ -104,10 +121,14 @@ export class StandbySockets {
   }
 
   #refill(slot: Slot): void {
-    const { clocks, stalls } = this.#environment
-    const nowMs = clocks.monotonicMs()
+    const nowMs = this.#environment.clocks.monotonicMs()
     if (slot.spare !== null || slot.endpoint.wrongCluster || nowMs - slot.dialedMs < this.#redialMs) return
     slot.dialedMs = nowMs
+    const dial = dialAllowingStalls(this.#environment)
+    this.#fill(slot, (events) => NO_CONTEXT.runInAsyncScope(() => dial(slot.endpoint.url, events)), OPEN_MS)
+  }
+
+  #fill(slot: Slot, open: (events: SocketEvents) => Socket, timeoutMs: number): SocketEvents {
     const fail = (): void => {
       if (slot.spare !== spare) return
       this.#drop(slot)
@@ -116,7 +137,7 @@ export class StandbySockets {
     const events: SocketEvents = {
       opened: () => {
         if (slot.spare !== spare) return
-        spare.timeout.cancel()
+        if (!this.#adopted.has(slot)) spare.timeout.cancel()
         spare.open = true
         this.#onOpen()
       },
@@ -130,17 +151,19 @@ export class StandbySockets {
       },
     }
     const spare: Spare = {
-      socket: NO_CONTEXT.runInAsyncScope(() => dialAllowingStalls(this.#environment)(slot.endpoint.url, events)),
-      timeout: stalls.timeout(OPEN_MS, HANDSHAKE_STALLS_MAX, fail),
+      socket: open(events),
+      timeout: this.#environment.stalls.timeout(timeoutMs, HANDSHAKE_STALLS_MAX, fail),
       open: false,
       owner: null,
     }
     slot.spare = spare
+    return events
   }
 
   #drop(slot: Slot): void {
     const { spare } = slot
     slot.spare = null
+    this.#adopted.delete(slot)
     spare?.timeout.cancel()
     spare?.socket.terminate()
   }

@@ -144,6 +144,8 @@ export class FakeMember implements Script {
   leaderUrl: string | null = null
   /** Whether the member accepts connections. */
   listening = true
+  /** How long a client's socket takes to open, as with a slow TLS handshake. */
+  openMs = 0
   /** What the clients' sockets report as received. A test raises it to simulate part of a large message. */
   partialBytes = 0
   /** Time of each connection attempt. */
@@ -241,7 +243,9 @@ export class FakeCluster {
           if (balanced) this.time.soon(() => events.reached?.())
           member.dialsMs.push(this.time.nowMs)
           const acceptor = { machine: new TestMachine(this.time), accept: (socket: Socket) => member.accept(socket) }
-          const socket = member.network.dialler(this.machine, () => (member.listening ? acceptor : null))(url, events)
+          const opened = (): unknown => this.time.after(member.openMs, () => events.opened())
+          const dial = member.network.dialler(this.machine, () => (member.listening ? acceptor : null))
+          const socket = dial(url, member.openMs === 0 ? events : { ...events, opened })
           return { ...socket, receivedBytes: () => member.partialBytes }
         },
         randomBytes: (bytes) => this.#random.bytes(bytes),

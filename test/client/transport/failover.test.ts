@@ -241,6 +241,53 @@ claim('reconnects are rate-limited if the connection keeps breaking', async (t, 
   await cluster.time.until(client.close())
 })
 
+for (const openMs of [900, 1_100, 1_500, 2_000, 2_800])
+  claim(`if every handshake takes ${openMs} ms, a failover takes no longer`, async (t, cluster) => {
+    const client = cluster.client()
+    await client.ready()
+    for (const member of cluster.members) member.openMs = openMs
+    cluster.used.kill()
+    const killedMs = cluster.time.nowMs
+    await cluster.time.until(client.acquire('n', { ttl: '1m' }))
+    t.equal(cluster.time.nowMs - killedMs, openMs)
+    await cluster.time.advance(3_000)
+    t.equal(cluster.members.flatMap((member) => member.open).length, 1, 'the other sockets are closed')
+    await cluster.time.until(client.close())
+  })
+
+claim(
+  'each handshake that never completes costs only a second, and its socket is closed',
+  async (t, cluster) => {
+    const client = cluster.client()
+    await client.ready()
+    for (const member of cluster.members) member.openMs = 3_600_000
+    cluster.used.kill()
+    const killedMs = cluster.time.nowMs
+    const acquired = client.acquire('n', { ttl: '1m' })
+    await cluster.time.advance(1_500)
+    for (const member of cluster.members) member.openMs = 0
+    await cluster.time.until(acquired)
+    const tookMs = cluster.time.nowMs - killedMs
+    t.ok(tookMs >= 2_000 && tookMs <= 2_300, `${tookMs} ms for two, with backoffs`)
+    await cluster.time.advance(2_000)
+    t.equal(cluster.members.flatMap((member) => member.open).length, 1, 'the other sockets are closed')
+    await cluster.time.until(client.close())
+  },
+  5,
+)
+
+claim('closing the client also closes a socket whose handshake has timed out', async (t, cluster) => {
+  for (const member of cluster.members) member.openMs = 3_600_000
+  const client = cluster.client()
+  const ready = failure(client.ready())
+  await cluster.time.advance(1_500)
+  t.equal(cluster.members.flatMap((member) => member.open).length, 2)
+  await cluster.time.until(client.close())
+  await cluster.time.settle()
+  t.equal(cluster.members.flatMap((member) => member.open).length, 0)
+  t.equal((await ready).code, 'CLOSED')
+})
+
 claim('a handshake times out after a second, and another member is used', async (t, cluster) => {
   const probe = cluster.client()
   await cluster.time.until(probe.ready())
