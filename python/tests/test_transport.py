@@ -3,15 +3,17 @@
 import os
 import re
 import shutil
+import socket
+import ssl
 import threading
 import time
 import traceback
 import unittest
 from unittest import mock
 
-from support import GRANT, HANG, Case, Stub, free_port, problem, response, secure_member, until
+from support import GRANT, HANG, Case, Stub, free_port, problem, response, secure_member, shared_member, until
 
-from leasehold import Client, LeaseholdError
+from leasehold import Client, LeaseholdError, _http, _runtime
 
 TAKEN = response(200, {"taken": 1})
 
@@ -58,6 +60,32 @@ class TransportTest(Case):
         client._transport._spend = lambda: False  # Each member is tried once.
         message = str(self.fails("UNREACHABLE", client.quota("q").try_take))
         self.assertRegex(message, f"^UNREACHABLE: {down}: .*; {stub.url} last .* NO_QUORUM: etcd is unavailable$")
+
+    def test_a_take_is_not_sent_on_a_connection_that_closed_during_its_handshake(self):
+        def accept_and_close(listener, context):
+            sock = listener.accept()[0]
+            (context.wrap_socket(sock, server_side=True) if context else sock).close()
+
+        async def connect_and_stall(connection, *arguments, connect=_http.Connection._connect):
+            await connect(connection, *arguments)
+            if connection.address[1] == listener.getsockname():
+                server.join()
+                _runtime.is_ready(connection._socket, write=False, timeout=HANG)
+
+        secure, files, admin = secure_member()
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(files / "n1.crt", files / "n1.key")
+        for scheme, context, member, options in (
+            ("http", None, shared_member(), {}),
+            ("https", tls, secure, {"ca": files / "ca.crt", "credential": admin}),
+        ):
+            with self.subTest(scheme), socket.create_server(("127.0.0.1", 0)) as listener:
+                member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": 5, "perMs": 86400000}])
+                (server := threading.Thread(target=accept_and_close, args=(listener, context), daemon=True)).start()
+                client = self.connect([f"{scheme}://127.0.0.1:{listener.getsockname()[1]}", member.url], **options)
+                with mock.patch.object(_http.Connection, "_connect", connect_and_stall):
+                    self.assertEqual(client.quota(self.name).try_take().remaining, 4)
+                self.assertFalse(server.is_alive())
 
     def test_the_budget_bounds_retries(self):
         stub = Stub(self, lambda request: problem(503, "OVERLOADED"))

@@ -8,7 +8,9 @@ TLS runs on memory buffers, because gevent's TLS sockets differ from the standar
 
 from __future__ import annotations
 
+import contextlib
 import errno
+import math
 import os
 import re
 import socket
@@ -70,6 +72,7 @@ class Connection:
                 connection = cls(runtime, address)
                 connection._deadline = deadline
                 await connection._connect(context if endpoint.tls else None, name or endpoint.host)
+                await connection._check_not_closed()
                 return connection
             except BaseException as error:
                 if connection is not None:
@@ -143,6 +146,12 @@ class Connection:
         if context is not None:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
             await self._through_tls(self._tls.do_handshake)
+
+    async def _check_not_closed(self) -> None:
+        """The peer may have left while this process was stalled. A request sent then would have an unknown outcome."""
+        self._deadline = -math.inf
+        with contextlib.suppress(DeadlineError):
+            await self._receive()
 
     async def _through_tls(self, operation: Callable[..., T], *arguments: object) -> T:
         while True:
