@@ -96,6 +96,6 @@ t.test('the client renews expired tokens, and names the cause of each denial', W
   )
   t.match(
     await failureOf(write('/other/end', { user: USER, passwordFile })),
-    denied(/check --etcd-prefix\. Unless .* retired that prefix, .* read and write access to it$/),
+    denied(/check --etcd-prefix\. Unless .* retired that prefix, .* read and write access to it /),
   )
 })
