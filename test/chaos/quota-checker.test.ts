@@ -25,15 +25,6 @@ t.test('accepts takes at the bound, and detects one extra token at any time', as
   t.match(checkTakes([[FAST, burst + 1, 5, 5]]), [/101 admitted within 0 ms, 1\.00 above/])
 })
 
-t.test('accepts a token that is early by up to 0.05 of its refill time', async (t) => {
-  const early = (share: number) => {
-    const atMs = ((1 - share) * perMs) / tokens
-    return checkTakes([...takesAtBound(0), [FAST, 1, atMs, atMs]])
-  }
-  t.same(early(0.05), [])
-  t.match(early(0.06), [/0\.06 above the bound/])
-})
-
 t.test('a take counts toward a window only if its whole interval is inside it', async (t) => {
   const takes: Take[] = [
     [FAST, burst, 1_000, 1_000],
@@ -72,7 +63,7 @@ t.test('agrees with a brute-force search of all windows', async () => {
         for (let fromMs = 0; fromMs <= 450; fromMs++) {
           for (let untilMs = fromMs; untilMs <= 450; untilMs++) {
             const inside = own.filter(([, , from, until]) => from >= fromMs && until <= untilMs)
-            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 0.051)
+            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 1e-3)
               return true
           }
         }

@@ -24,10 +24,8 @@ export const QUOTAS: readonly ChaosQuota[] = [
 export const LEAF_QUOTAS: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
 /** All its takes are for one key. */
 export const PER_KEY_QUOTA: ChaosQuota = { name: 'chaos/per-key', tokens: 40, perMs: 1_000, burst: 10, parent: null }
-/** What every bucket holds beyond its burst, as documented. */
-const SPARE_TOKENS = 0.05
-/** A per-key take may be charged 500 ms and a network delay before its call. */
-const PER_KEY_EARLY_MS = 1_000
+/** The documented tolerances of a per-key rate. A take may be charged 500 ms and a network delay before its call. */
+const PER_KEY_TOLERANCE = { tokens: 0.05, earlyMs: 1_000 }
 
 /** One admission. `quota` indexes `LEAF_QUOTAS`. */
 export type Take = readonly [quota: number, tokens: number, fromMs: number, untilMs: number]
@@ -42,8 +40,9 @@ export function checkTakes(takes: readonly Take[]): string[] {
 
 /** The same for `PER_KEY_QUOTA`, whose bound holds only while the leader does not change. */
 export function checkPerKeyTakes(takes: readonly Take[]): string[] {
-  const widened = takes.map(([at, tokens, fromMs, untilMs]): Take => [at, tokens, fromMs - PER_KEY_EARLY_MS, untilMs])
-  return checkBound(PER_KEY_QUOTA, widened)
+  const { tokens: extra, earlyMs } = PER_KEY_TOLERANCE
+  const widened = takes.map(([at, tokens, fromMs, untilMs]): Take => [at, tokens, fromMs - earlyMs, untilMs])
+  return checkBound({ ...PER_KEY_QUOTA, burst: PER_KEY_QUOTA.burst + extra }, widened)
 }
 
 function checkBound(quota: ChaosQuota, takes: readonly Take[]): string[] {
@@ -63,7 +62,7 @@ function worstWindow({ tokens, perMs, burst }: Bandwidth, takes: readonly Take[]
   const column = (field: 1 | 2 | 3) => Float64Array.from(byEnd, (take) => take[field])
   const [counts, starts, ends] = [column(1), column(2), column(3)]
   let worst: { tokens: number; admitted: number; fromMs: number; untilMs: number } | null = null
-  let worstExcess = SPARE_TOKENS + SLACK * burst
+  let worstExcess = SLACK * burst
   let first = 0
   for (const fromMs of new Set(starts.toSorted())) {
     while (ends[first]! < fromMs) first++
