@@ -23,8 +23,7 @@ with Client(URLS, name=NAME, timeout=int(TTL)) as client:
     rounds, taken, unknown, pause, last = 0, 0, 0, 0.0, time.monotonic()
     while not stop.wait(0.02):
         leases[rounds % len(leases)].renew()
-        # Without a wait, a long outage can use up the retry budget before the timeout.
-        with client.lease(f"cycled/{NAME}", ttl=int(TTL), wait=int(TTL)):
+        with client.lease(f"cycled/{NAME}", ttl=int(TTL)):
             rounds += 1
         try:
             client.quota("monthly").take(1, key=NAME)
