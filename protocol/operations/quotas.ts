@@ -66,6 +66,11 @@ export const BUCKET = {
 const WINDOW_MS = optional(value<number>())
 /** Rates in the order of the spec, then allowances, shortest period first. Absent if the only limit is one rate. */
 const EACH_LIMIT = skippable(listOf(LIMIT_STATE))
+/**
+ * The quota's setting, so that a client knows it in an outage. A session gets it only from WHEN_UNAVAILABLE_REVISION on,
+ * because older clients would mistake the skipped fields before it for values.
+ */
+const WHEN_UNAVAILABLE = optional(value<WhenUnavailable>())
 
 /**
  * Why a take was admitted.
@@ -92,7 +97,8 @@ export const TAKEN = reply({
   shadow: skippable(value<true>()),
   limits: EACH_LIMIT,
   /** Present if the take was counted in calendar windows, also over a shadow quota's limit. Pass it to the settle. */
-  takenAtMs: optional(value<number>()),
+  takenAtMs: skippable(value<number>()),
+  whenUnavailable: WHEN_UNAVAILABLE,
 })
 
 /** Why a take was rejected whatever its buckets hold. `blocked` takes precedence if both apply. */
@@ -111,6 +117,7 @@ export const EXCEEDED = reply({
   blockedMs: skippable(value<number>()),
   /** Only from ALLOWANCES_REVISION on, because older clients would mistake a skipped `reason` for one. */
   limits: EACH_LIMIT,
+  whenUnavailable: WHEN_UNAVAILABLE,
 })
 
 /** A key after a settle, a reset or a grant. */
@@ -254,6 +261,8 @@ export const QUOTA_OPS = {
         }),
         /** That of TakeRequest. It requires TAKE_COUNTS_REVISION. */
         denied: takeCount(5, 'Takes of the key that the client has rejected without a request'),
+        /** That of TakeRequest. It requires WAITING_COUNTS_REVISION. */
+        behind: takeCount(6, 'Further takes of the key that wait in the client'),
       },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],
@@ -301,6 +310,9 @@ export const QUOTA_OPS = {
         admitted: takeCount(1, 'Takes admitted'),
         denied: takeCount(2, 'Takes denied because the quota was exhausted or paused'),
         shadowDenied: takeCount(3, 'Takes admitted only because the quota is in shadow mode'),
+        /** The client's queue for the quota, for display only. They require WAITING_COUNTS_REVISION. */
+        waiting: takeCount(4, 'Takes that wait in the client'),
+        waitedMs: tagged(natural('How long the oldest of them has waited'), { tag: 5, format: QUOTA_FORMAT }),
       },
       reply: DRAWN,
       permissions: ['quota:take'],

@@ -42,6 +42,8 @@ export interface TakeRequest {
   readonly retriesWithinMs?: number | undefined
   /** With a peek: how many takes of its key the sender has rejected by itself. For display only. */
   readonly denied?: number | undefined
+  /** How many further takes of its key wait in the sender, behind this one. For display only. */
+  readonly behind?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */

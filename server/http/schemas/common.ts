@@ -366,6 +366,11 @@ export const Problem = Type.Object(
     resetMs: Only('QUOTA_EXCEEDED', bucketState.resetMs, 'time until the bucket is full again'),
     limits: Only('QUOTA_EXCEEDED', Type.Array(LimitState), 'each rate and allowance, unless there is only one rate'),
     exhausted: Only('QUOTA_EXCEEDED', Type.Array(Type.String()), 'the names of the limits that ran out, with limits'),
+    whenUnavailable: Only(
+      'QUOTA_EXCEEDED',
+      Enum(['deny', 'allow'], ''),
+      "the quota's setting, for takes during an outage",
+    ),
   },
   { description: 'An error, as a problem document (RFC 9457)' },
 )
