@@ -95,6 +95,13 @@ class TransportTest(Case):
                 self.assertEqual(self.fails("OVERLOADED", take).executed, "no")
         self.assertTrue(60 <= len(stub.requests) <= 60 + time.monotonic() - start)
 
+    def test_a_lone_call_outlasts_the_budget_in_an_outage(self):
+        stub = Stub(self, lambda request: TAKEN if len(stub.requests) > 25 else problem(503, "NO_QUORUM"))
+        with mock.patch("time.sleep") as sleep:
+            self.assertTrue(self.connect(stub.url, timeout=600).quota(self.name).try_take())
+        self.assertEqual(len(stub.requests), 26)
+        self.assertEqual(sleep.call_count, 25)
+
     def test_connections_are_reused_unless_the_peer_closed_them(self):
         for close, connections in ((False, 1), (True, 3)):
             stub = Stub(self, lambda request: TAKEN, close_after_response=close)

@@ -38,6 +38,7 @@ _UNANSWERED_MAX = 3
 _LATE_WAIT = 0.1  # How often a thread that waits for a late response checks whether it is still needed.
 _ATTEMPT_MAX = 65535
 _CLEANUPS_MAX = 4096
+_OUTAGE = frozenset({"UNREACHABLE", "NO_QUORUM", "SHUTTING_DOWN"})
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
 
 
@@ -152,6 +153,8 @@ class _Sending:
     unanswered: list[_Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
+    retried_at: float | None = None
+    """When it last paid for a retry, on the monotonic clock."""
 
     def end_attempt(self) -> None:
         if self.connection is not None:
@@ -374,7 +377,9 @@ class Transport:
                 delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
             # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
             free = delay == 0 or call.persistent or sending.timed_out
-            if sending.runtime.now() + delay >= sending.deadline or not (free or self._spend()):
+            if not free:
+                delay = self._pay_for_retry(sending, delay, error.code in _OUTAGE)
+            if sending.runtime.now() + delay >= sending.deadline:
                 raise error
             if sending.wait is not None and sending.runtime.now() - started >= min(self.timeout, _WARNING_INTERVAL):
                 self._warn_of_outage(call, error)
@@ -425,14 +430,22 @@ class Transport:
                     while idle:
                         idle.pop().close()
 
-    def _spend(self) -> bool:
-        """Pays for a retry. An empty budget still allows one per second."""
+    def _pay_for_retry(self, sending: _Sending, delay: float, outage: bool) -> float:
+        """The delay before a retry, or infinity if the budget allows none. An empty budget still allows one per second.
+
+        In an outage, the call that made the last retry waits for the next one, and so lasts until its timeout. The
+        others fail at once.
+        """
         with lock():
             state, now = self._state, time.monotonic()
-            if state.budget < 1 and now - state.last_retry < 1:
-                return False
-            state.budget, state.last_retry = max(0.0, state.budget - 1), now
-            return True
+            wait = max(0.0, state.last_retry + 1 - now) if state.budget < 1 else 0.0
+            if wait > 0 and not (outage and sending.retried_at == state.last_retry):
+                return math.inf
+            delay = max(delay, wait)
+            if sending.runtime.now() + delay < sending.deadline:
+                state.budget, state.last_retry = max(0.0, state.budget - 1), now + wait
+                sending.retried_at = state.last_retry
+            return delay
 
     async def _late_success(self, sending: _Sending) -> Reply | None:
         """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
