@@ -1,5 +1,6 @@
 """Retries, connections, malformed responses, TLS and credentials."""
 
+import math
 import os
 import re
 import shutil
@@ -57,7 +58,7 @@ class TransportTest(Case):
     def test_a_member_that_is_down_does_not_hide_the_response_of_another(self):
         stub = Stub(self, lambda request: problem(503, "NO_QUORUM", detail="etcd is unavailable"))
         client = self.connect([stub.url, down := f"http://127.0.0.1:{free_port()}"], timeout=HANG)
-        client._transport._spend = lambda: False  # Each member is tried once.
+        client._transport._pay_for_retry = lambda *_: math.inf  # Each member is tried once.
         message = str(self.fails("UNREACHABLE", client.quota("q").try_take))
         self.assertRegex(message, f"^UNREACHABLE: {down}: .*; {stub.url} last .* NO_QUORUM: etcd is unavailable$")
 
@@ -101,6 +102,14 @@ class TransportTest(Case):
             self.assertTrue(self.connect(stub.url, timeout=600).quota(self.name).try_take())
         self.assertEqual(len(stub.requests), 26)
         self.assertEqual(sleep.call_count, 25)
+
+    def test_a_call_that_starts_with_an_empty_budget_fails_at_once(self):
+        stub = Stub(self, lambda request: problem(503, "NO_QUORUM"))
+        client = self.connect(stub.url, timeout=600)
+        client._transport._state.budget = 0.0
+        with mock.patch("time.sleep"), mock.patch("time.monotonic", lambda now=time.monotonic(): now):
+            self.fails("NO_QUORUM", client.quota(self.name).try_take)
+        self.assertEqual(len(stub.requests), 2)
 
     def test_connections_are_reused_unless_the_peer_closed_them(self):
         for close, connections in ((False, 1), (True, 3)):

@@ -154,7 +154,7 @@ class _Sending:
     timed_out: bool = False
     """The last attempt got no response in time."""
     retried_at: float | None = None
-    """When it last paid for a retry, on the monotonic clock."""
+    """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
 
     def end_attempt(self) -> None:
         if self.connection is not None:
@@ -433,8 +433,8 @@ class Transport:
     def _pay_for_retry(self, sending: _Sending, delay: float, outage: bool) -> float:
         """The delay before a retry, or infinity if the budget allows none. An empty budget still allows one per second.
 
-        In an outage, the call that made the last retry waits for the next one, and so lasts until its timeout. The
-        others fail at once.
+        In an outage, the call that emptied the budget waits for that retry, and so lasts until its timeout. The others
+        fail at once, so that a program that goes on without the cluster is held up only once.
         """
         with lock():
             state, now = self._state, time.monotonic()
@@ -443,8 +443,9 @@ class Transport:
                 return math.inf
             delay = max(delay, wait)
             if sending.runtime.now() + delay < sending.deadline:
+                if state.budget >= 1 or sending.retried_at is not None:
+                    sending.retried_at = now + wait
                 state.budget, state.last_retry = max(0.0, state.budget - 1), now + wait
-                sending.retried_at = state.last_retry
             return delay
 
     async def _late_success(self, sending: _Sending) -> Reply | None:
