@@ -11,6 +11,8 @@ export class DemandEstimator {
   requested = 0
   /** A prefetch starts when fewer tokens than this are left. */
   lowWatermark = 0
+  /** When the tokens last ran low or out. */
+  lowMs = Number.NEGATIVE_INFINITY
   #perMs = 0
   #measuredMs: number
 

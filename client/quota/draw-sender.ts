@@ -1,14 +1,27 @@
 /**
  * Sends a quota's draws: the requests that fetch more tokens. At most one is in flight, and it serves all waiting takes.
- * Backs off after a failure, and records what the last reply showed about the member.
+ *
+ * The sender moves through these states:
+ *
+ *   idle     -> drawing, when a draw is requested.
+ *   queued   The client has a place in the member's queue. -> drawing, to poll, or to change or leave the place; idle,
+ *            if the place has ended with a grant or a pause.
+ *   failed   -> drawing, when a draw is requested after the backoff. Waiting takes skip the backoff after an error that
+ *            is not retryable, because a missing quota may have been created since.
+ *   drawing  -> queued, on the reply to a `queue` draw; idle, on the reply to any other; failed, on an error; overdue,
+ *            after UNAVAILABLE_MS without either, not counting stalls of this process.
+ *   overdue  Like drawing, but the quota counts as unavailable.
+ *
+ * While a draw is in flight, the place or the failure that preceded it still applies.
  */
 
-import { CONTROLS_REVISION, DRAWN, type Drawn, encodeRequest, LIMITS, OP, QUOTA_OPS } from '@leasehold/protocol'
+import { DRAWN, type Drawn, encodeRequest, LIMITS, OP, QUOTA_OPS } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
-import { type Call, CallbackCall } from '../rpc/call.js'
+import { CallbackCall } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
-import { Alarm, Timeout } from '../time/timer-wheel.js'
+import { Timeout } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
+import type { DrawPlan, DrawSpec } from './draw-plan.js'
 import type { QueuedTake, QuotaState } from './quota-state.js'
 
 /** The minimum time between prefetches. */
@@ -16,22 +29,8 @@ const DRAW_EVERY_MS = 40
 const DRAW_MS_MAX = 2_000
 /** The quota counts as unavailable if a draw has no reply for this long. Also the backoff after a failed draw. */
 export const UNAVAILABLE_MS = 500
-/** How often a client that holds tokens and has lost its connection checks whether to draw again. */
-const RECONNECT_CHECK_MS = 100
-
-/** What one draw requests. */
-interface DrawSpec {
-  /**
-   * `plain`: tokens for use now. `queue`: tokens for waiting takes, with a place in the member's queue. `leave`: gives
-   * up that place. `stock`: tokens to keep on hand for `tryTake`.
-   */
-  readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
-  readonly tokens: number
-  /** The smallest useful grant. */
-  readonly least: number
-  /** See DrawRequest.waitMs. */
-  readonly waitMs?: number
-}
+/** If no draw follows a failed one within this time after its backoff, the outage may be long over. */
+const OUTAGE_MS = 2_000
 
 export interface SentDraw extends DrawSpec {
   /** The generation of the connection, and the version of the pause, when its last attempt was sent. */
@@ -43,178 +42,183 @@ export interface SentDraw extends DrawSpec {
 export interface DrawListener {
   answered(drawn: Drawn, mark: Mark, draw: SentDraw, nowMs: number): void
   failed(error: LeaseholdError, nowMs: number): void
+  overdue(nowMs: number): void
 }
 
-export class DrawSender {
-  /** The draw in flight has had no reply for UNAVAILABLE_MS, not counting stalls of this process. */
-  unanswered = false
-  /** The take for which this client has a place in the member's queue. */
-  queuedAtMember: QueuedTake | null = null
-  /** When to poll the member for that take. */
-  pollMs = 0
-  /** The generation of the connection whose member supports queues and stocks, or -1. Versions up to 0.2.0 do not. */
-  capable = -1
-  /** When the tokens last ran low or out. */
-  lowMs = Number.NEGATIVE_INFINITY
-  /** When a draw was last sent. */
-  drawnMs = Number.NEGATIVE_INFINITY
-  /** When a draw last succeeded. */
-  repliedMs = Number.NEGATIVE_INFINITY
-  /** Why the last draw failed, or null if it succeeded. */
-  lastError: LeaseholdError | null = null
-  backoffUntilMs = 0
-  readonly #state: QuotaState
-  readonly #listener: DrawListener
-  #drawing: Call | null = null
-  readonly #drawTimeout = new Timeout(() => {
-    this.unanswered = true
-  })
-  /** The generation of the connection that last answered a draw. Only its member sends this client a pause. */
-  #drawnOn = -1
-  readonly #reconnectAlarm = new Alarm((nowMs) => this.#drawAfterReconnect(nowMs))
+/** The take for which this client has a place in the member's queue, and when to poll for it. */
+interface Place {
+  readonly kind: 'queued'
+  readonly take: QueuedTake
+  readonly pollMs: number
+}
 
-  constructor(state: QuotaState, listener: DrawListener) {
-    this.#state = state
+/** Why the last draw failed, and when its backoff ends. */
+export interface DrawFailure {
+  readonly kind: 'failed'
+  readonly error: LeaseholdError
+  readonly untilMs: number
+}
+
+/** The states between draws. */
+type Outcome = { readonly kind: 'idle' } | Place | DrawFailure
+type State = Outcome | { readonly kind: 'drawing' | 'overdue'; readonly previous: Outcome }
+
+interface DrawReply {
+  /** The generation of the connection that it arrived on. */
+  readonly connection: number
+  /** Whether its member supports queues and stocks. Versions up to 0.2.0 do not. */
+  readonly isCapable: boolean
+  readonly atMs: number
+}
+
+const IDLE: Outcome = { kind: 'idle' }
+const NO_REPLY: DrawReply = { connection: -1, isCapable: false, atMs: Number.NEGATIVE_INFINITY }
+
+export class DrawSender {
+  readonly #quota: QuotaState
+  readonly #listener: DrawListener
+  readonly #timeout = new Timeout((nowMs) => {
+    this.#state = { kind: 'overdue', previous: this.#outcome }
+    this.#listener.overdue(nowMs)
+  })
+  #state: State = IDLE
+  #lastReply = NO_REPLY
+  #drawnMs = Number.NEGATIVE_INFINITY
+
+  constructor(quota: QuotaState, listener: DrawListener) {
+    this.#quota = quota
     this.#listener = listener
   }
 
   get inFlight(): boolean {
-    return this.#drawing !== null
+    const { kind } = this.#state
+    return kind === 'drawing' || kind === 'overdue'
   }
 
+  get isOverdue(): boolean {
+    return this.#state.kind === 'overdue'
+  }
+
+  get place(): Place | null {
+    const outcome = this.#outcome
+    return outcome.kind === 'queued' ? outcome : null
+  }
+
+  get failure(): DrawFailure | null {
+    const outcome = this.#outcome
+    return outcome.kind === 'failed' ? outcome : null
+  }
+
+  /** The last draw that succeeded. */
+  get lastReply(): DrawReply {
+    return this.#lastReply
+  }
+
+  /** When a draw was last sent. */
+  get drawnMs(): number {
+    return this.#drawnMs
+  }
+
+  /** Whether the connected member is known to support queues and stocks. */
   get isCapable(): boolean {
-    return this.capable === this.#state.deps.connections.generation
+    return this.#lastReply.isCapable && this.#lastReply.connection === this.#quota.deps.connections.generation
   }
 
-  /** Waiting takes skip the backoff after a non-retryable error: a missing quota may have been created since. */
+  /** Whether the last draw failed with a retryable error, and either that is recent or the next draw is overdue. */
+  isInOutage(nowMs: number): boolean {
+    const { failure } = this
+    if (failure === null || !failure.error.retryable) return false
+    return this.isOverdue || (this.inFlight ? this.#drawnMs : nowMs) < failure.untilMs + OUTAGE_MS
+  }
+
+  /** When the backoff ends, or 0 if none applies. */
   blockedUntilMs(hasWaiters: boolean): number {
-    return hasWaiters && this.lastError?.retryable === false ? 0 : this.backoffUntilMs
+    const { failure } = this
+    return failure === null || (hasWaiters && !failure.error.retryable) ? 0 : failure.untilMs
+  }
+
+  /** Records that the client no longer has a place in the member's queue. */
+  leftQueue(): void {
+    const state = this.#state
+    if (state.kind === 'queued') this.#state = IDLE
+    else if ('previous' in state && state.previous.kind === 'queued') this.#state = { ...state, previous: IDLE }
   }
 
   /** Draws about once a second, to learn of a resume. */
   pollPause(nowMs: number): void {
-    if (this.#state.exhaustion.nextRequestMs(1, nowMs) <= nowMs) this.draw(1, 1, nowMs)
+    if (this.#quota.exhaustion.nextRequestMs(1, nowMs) <= nowMs) this.draw(1, 1, nowMs)
   }
 
   /** Draws more tokens before the allotment runs out. */
   prefetch(): void {
-    if (this.#drawing !== null) return
-    const nowMs = this.#state.deps.clocks.monotonicMs()
-    if (nowMs - this.drawnMs < DRAW_EVERY_MS || this.#state.exhaustion.leftMs(1, nowMs) > 0) return
-    this.draw(Math.max(1, this.#state.prefetchSize()), 1, nowMs)
+    if (this.inFlight) return
+    const nowMs = this.#quota.deps.clocks.monotonicMs()
+    if (nowMs - this.#drawnMs < DRAW_EVERY_MS || this.#quota.exhaustion.leftMs(1, nowMs) > 0) return
+    this.draw(Math.max(1, this.#quota.prefetchSize()), 1, nowMs)
   }
 
-  /** Draws for `tryTake`. Does nothing while takes are waiting, because their draw includes the prefetch. */
+  /** Draws for later takes. Does nothing while takes are waiting, because their draw includes the prefetch. */
   draw(tokens: number, least: number, nowMs: number): void {
-    this.#state.demand.measure(nowMs)
-    this.lowMs = nowMs
-    if (this.#state.waiting.size === 0 && !this.#state.closed)
+    const quota = this.#quota
+    quota.demand.measure(nowMs)
+    quota.demand.lowMs = nowMs
+    if (quota.waiting.size === 0 && !quota.closed)
       this.request((capable) => ({ kind: 'plain', tokens, least, ...(capable && { waitMs: 0 }) }), nowMs)
   }
 
-  /**
-   * Sends a draw, unless one is in flight or the quota is backing off. `plan` runs for each attempt as it is sent, and
-   * is told whether the member supports queues and stocks.
-   */
-  request(plan: (capable: boolean) => DrawSpec, nowMs: number): void {
-    const state = this.#state
-    const hasWaiters = state.waiting.size > 0
-    if (this.#drawing !== null || this.blockedUntilMs(hasWaiters) > nowMs) return
-    this.drawnMs = nowMs
-    const { calls, connections } = state.deps
-    let spec: DrawSpec
+  /** Sends a draw, unless one is in flight or the quota is backing off. */
+  request(plan: DrawPlan, nowMs: number): void {
+    const quota = this.#quota
+    const hasWaiters = quota.waiting.size > 0
+    if (this.inFlight || this.blockedUntilMs(hasWaiters) > nowMs) return
+    this.#state = { kind: 'drawing', previous: this.#outcome }
+    this.#drawnMs = nowMs
+    const { calls, connections, wheel } = quota.deps
+    let draw: SentDraw
     let first: QueuedTake | null = null
-    let connection = 0
-    let pauseVersion = 0
-    const body = () => {
-      connection = connections.generation
-      pauseVersion = state.pause.version
-      const allotment = state.allotment?.connection === connection ? state.allotment : null
-      spec = plan(this.capable === connection)
-      first = state.waiting.first
+    const fields = () => {
+      const connection = connections.generation
+      const spec = plan(this.isCapable, quota)
+      draw = { ...spec, connection, pauseVersion: quota.pause.version, requestedMs: nowMs }
+      first = quota.waiting.first
       // The tokens on hand are too few for the first take. Holding them could block another client's take that needs
       // the whole burst.
-      if (spec.kind === 'queue') state.allotment?.returnUnused()
+      if (spec.kind === 'queue') quota.allotment?.returnUnused()
       const { tokens, least, waitMs } = spec
-      const wanted = Math.max(least, Math.min(tokens, state.spec.limit || LIMITS.quotaTokensMax))
-      const usage = state.reporter.report(allotment)
-      return encodeRequest(QUOTA_OPS.draw, { quota: state.name, wanted, least, waitMs, ...usage })
+      const wanted = Math.max(least, Math.min(tokens, quota.spec.limit || LIMITS.quotaTokensMax))
+      const usage = quota.reporter.report(quota.allotment?.connection === connection ? quota.allotment : null)
+      return encodeRequest(QUOTA_OPS.draw, { quota: quota.name, wanted, least, waitMs, ...usage })
     }
-    const answered = (code: number, fields: readonly unknown[], mark: Mark) => {
-      this.#drawEnded()
-      this.queuedAtMember = code === 0 && spec.kind === 'queue' ? first : null
-      if (code === 0)
-        this.#answered(DRAWN.decode(fields), mark, { ...spec, connection, pauseVersion, requestedMs: nowMs })
-      else this.#failed(outcomeError(code, fields))
-    }
-    const failed = (error: LeaseholdError) => {
-      this.#drawEnded()
-      this.queuedAtMember = null
-      this.#failed(error)
-    }
-    this.#drawing = new CallbackCall({ op: OP.draw, keepAlive: hasWaiters, fields: body, answered, failed })
-    this.#drawing.criticality = state.waiting.criticality
-    state.deps.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
-    calls.submit(this.#drawing, nowMs + DRAW_MS_MAX)
+    const answered = (code: number, reply: readonly unknown[], mark: Mark) =>
+      code === 0 ? this.#answered(DRAWN.decode(reply), mark, draw, first) : this.#failed(outcomeError(code, reply))
+    const failed = (error: LeaseholdError) => this.#failed(error)
+    const call = new CallbackCall({ op: OP.draw, keepAlive: hasWaiters, fields, answered, failed })
+    call.criticality = quota.waiting.criticality
+    wheel.start(this.#timeout, UNAVAILABLE_MS)
+    calls.submit(call, nowMs + DRAW_MS_MAX)
   }
 
-  #drawEnded(): void {
-    this.#drawing = null
-    this.unanswered = false
-    this.#state.deps.wheel.clear(this.#drawTimeout)
-  }
-
-  /** Plans a draw for the waiting takes, or leaves the member's queue if there are none. */
-  readonly planForWaiters = (capable: boolean): DrawSpec => {
+  get #outcome(): Outcome {
     const state = this.#state
-    const { first, tokens } = state.waiting
-    if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
-    if (!capable || state.spec.shadow) {
-      return {
-        kind: 'plain',
-        tokens: tokens + state.prefetchSize() - state.peek(),
-        least: Math.max(1, state.shortfall(first)),
-      }
-    }
-    const leftMs = Math.ceil(first.timeout.deadlineMs - state.deps.clocks.monotonicMs())
-    const waitMs = Math.max(1, Math.min(leftMs, Number.MAX_SAFE_INTEGER))
-    return { kind: 'queue', tokens: tokens + state.prefetchSize(), least: first.least, waitMs }
+    return 'previous' in state ? state.previous : state
   }
 
-  connectionLost(): void {
-    this.#drawnOn = -1
-    if (this.#state.hasTokens) this.#state.deps.wheel.set(this.#reconnectAlarm, 0)
-  }
-
-  /** Draws, for no tokens if none are needed, until a member knows again that this client may hold some. */
-  #drawAfterReconnect(nowMs: number): void {
-    const { connections, wheel } = this.#state.deps
-    if (this.#state.closed || this.#drawnOn === connections.generation || !this.#state.hasTokens) return
-    if (connections.revision < CONTROLS_REVISION) return
-    this.request(this.planForWaiters, nowMs)
-    wheel.set(this.#reconnectAlarm, nowMs + RECONNECT_CHECK_MS)
-  }
-
-  close(): void {
-    this.#state.deps.wheel.clear(this.#reconnectAlarm)
-  }
-
-  #answered(drawn: Drawn, mark: Mark, draw: SentDraw): void {
-    const nowMs = this.#state.deps.clocks.monotonicMs()
+  /** `first` was the oldest waiting take when the draw was sent. */
+  #answered(drawn: Drawn, mark: Mark, draw: SentDraw, first: QueuedTake | null): void {
+    const { clocks, wheel } = this.#quota.deps
+    const nowMs = clocks.monotonicMs()
     const { pollMs } = drawn
-    this.#drawnOn = draw.connection
-    this.capable = pollMs === undefined ? -1 : draw.connection
-    this.pollMs = nowMs + (pollMs ?? 0)
-    this.repliedMs = nowMs
-    this.lastError = null
-    this.backoffUntilMs = 0
+    wheel.clear(this.#timeout)
+    this.#state = draw.kind === 'queue' ? { kind: 'queued', take: first!, pollMs: nowMs + (pollMs ?? 0) } : IDLE
+    this.#lastReply = { connection: draw.connection, isCapable: pollMs !== undefined, atMs: nowMs }
     this.#listener.answered(drawn, mark, draw, nowMs)
   }
 
   #failed(error: LeaseholdError): void {
-    const nowMs = this.#state.deps.clocks.monotonicMs()
-    this.lastError = error
-    this.backoffUntilMs = nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
+    const { clocks, wheel } = this.#quota.deps
+    const nowMs = clocks.monotonicMs()
+    wheel.clear(this.#timeout)
+    this.#state = { kind: 'failed', error, untilMs: nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0) }
     this.#listener.failed(error, nowMs)
   }
 }

@@ -8,9 +8,23 @@
  * A request that may have charged an allowance is repeated under its own ID, so that it is charged once.
  *
  * A take that an allowance denies may wait for weeks. It moves to a queue for its plan and cost, and lets others pass.
+ *
+ * The queue moves through these states. Nothing is sent while this process is requesting a pause.
+ *
+ *   ready    -> sent, as soon as there is a take; for a member that cannot wait, when the next poll is due.
+ *   sent     -> polling, if a request that waits is denied; refused, if the member has no room for it (LIMIT_REACHED);
+ *            backoff, after another retryable error; ready, after any other result or a cancel. If a request without a
+ *            result may have charged an allowance, inDoubt replaces each of these.
+ *   polling  -> sent, when the next poll is due, or at once if the denied take has left or the queue is woken.
+ *   refused  Like polling, but the poll does not wait, because the member would refuse it even if the key had tokens.
+ *   backoff  -> sent, when the backoff ends.
+ *   inDoubt  -> sent, when the backoff ends, as another attempt of the same request; backoff, if its takes have all
+ *            left, and AbandonedTakes then refunds it.
+ *
+ * In any state but sent, a queue without takes is dropped. What the replies have shown is in key-replies.ts.
  */
 
-import { LIMITS, TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
+import { TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, LeaseholdError } from '../errors.js'
 import { STATE } from '../rpc/call.js'
 import type { RequestOptions } from '../rpc/request.js'
@@ -18,8 +32,8 @@ import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { onAbort } from '../util/abort.js'
 import { NO_CONTEXT } from '../util/context.js'
-import { CURRENT_MS } from './exhaustion-cache.js'
 import { adjustKey } from './key-adjustments.js'
+import { KeyReplies, type Rejection } from './key-replies.js'
 import { chargedTokens, sendTake, type TakeDeps } from './key-requests.js'
 import { canWait, KeyTakeCall } from './key-take-call.js'
 import { exceededError, unreachableError } from './results.js'
@@ -57,17 +71,10 @@ export interface KeyQueueOwner {
 
 interface KeyTake extends TakeRequest<Admission>, KeyCost {
   readonly sinceMs: number
+  /** Whether it has led a request. If it is rejected, the member has counted that. */
+  wasAsked: boolean
   /** Moves it to the owner's `deferredQueue`. */
   readonly defer: (nowMs: number) => void
-}
-type Rejection = Extract<Admission, { admitted: false }>
-
-/** The last reply, and the plan and smallest cost that it applies to. */
-interface Reply {
-  readonly admission: Admission
-  readonly plan: string | undefined
-  readonly least: number
-  readonly atMs: number
 }
 
 /** A request, and the takes that it covers, oldest first. */
@@ -75,6 +82,24 @@ interface Request {
   readonly call: KeyTakeCall
   readonly batch: readonly Queued<KeyTake>[]
 }
+
+interface Sent extends Request {
+  readonly kind: 'sent'
+  readonly sentMs: number
+  /** The queue was woken after the request was sent, so its reply may be outdated when it arrives. */
+  wasWoken: boolean
+  /** A peek for a younger take is in flight. */
+  isPeeking: boolean
+}
+
+type State =
+  | { readonly kind: 'ready' }
+  | Sent
+  | { readonly kind: 'polling' | 'refused'; readonly take: KeyTake }
+  | { readonly kind: 'backoff'; readonly untilMs: number }
+  | ({ readonly kind: 'inDoubt'; readonly untilMs: number } & Request)
+
+const READY: State = { kind: 'ready' }
 
 const isWaiting = ({ waiting }: Queued<KeyTake>): boolean => waiting
 
@@ -99,23 +124,8 @@ export class KeyQueue {
   readonly #owner: KeyQueueOwner
   readonly #waiting = new TakeQueue<KeyTake>()
   readonly #alarm = new Alarm(() => this.#advance())
-  #inFlight: Request | null = null
-  /** A request that failed, but may have been charged. The next one continues it. */
-  #inDoubt: Request | null = null
-  /** A take that the member did not let wait. It asks again when the next poll is due. */
-  #polling: KeyTake | null = null
-  /** The take that the last request was sent for. If it is rejected, the member has counted that. */
-  #asked: KeyTake | null = null
-  #peeking = false
-  #sentMs = 0
-  #reply: Reply | null = null
-  /** Whether a member has rejected a take as invalid, which shows that it is reachable. */
-  #sawInvalid = false
-  /** Why the last request failed, or null if it was answered. */
-  #lastError: LeaseholdError | null = null
-  #backoffUntilMs = 0
-  /** The last reply, or the one in flight, is known to be out of date. */
-  #woken = false
+  readonly #replies = new KeyReplies()
+  #state: State = READY
 
   constructor(deps: KeyQueueDeps, owner: KeyQueueOwner, key: string, deferred: string | null) {
     this.#deps = deps
@@ -146,9 +156,10 @@ export class KeyQueue {
         ...cost,
         least,
         sinceMs,
+        wasAsked: false,
         criticality: criticality ?? null,
         done: leaving((admission: Admission) => {
-          if (!admission.admitted && take !== this.#asked) this.#owner.denials.count(this.key, cost.plan)
+          if (!admission.admitted && !take.wasAsked) this.#owner.denials.count(this.key, cost.plan)
           resolve(admission)
         }),
         defer: leaving((nowMs: number) => {
@@ -172,11 +183,13 @@ export class KeyQueue {
 
   /** Asks again without waiting for the next poll. */
   wake(): void {
-    this.#woken = true
-    // The leader serves its queue at once after a refund or reset, but notices the end of a pause or block later.
-    const admission = this.#reply?.admission
-    if (admission?.admitted === false && admission.reason !== undefined && this.#inFlight?.call.waits)
-      this.#inFlight.call.cancel()
+    const state = this.#state
+    this.#replies.outdate()
+    if (state.kind === 'sent') {
+      state.wasWoken = true
+      // The leader serves its queue at once after a refund or reset, but notices the end of a pause or block later.
+      if (state.call.waits && this.#replies.isSuspended) state.call.cancel()
+    }
     this.#advance()
   }
 
@@ -191,21 +204,20 @@ export class KeyQueue {
     const nowMs = wheel.checkStall()
     const { first } = this.#waiting
     wheel.clear(this.#alarm)
-    if (this.#inDoubt?.batch.some(isWaiting) === false) {
-      this.#deps.abandonedTakes.add(this.#inDoubt.call)
-      this.#inDoubt = null
+    if (this.#state.kind === 'inDoubt' && !this.#state.batch.some(isWaiting)) {
+      this.#deps.abandonedTakes.add(this.#state.call)
+      this.#state = { kind: 'backoff', untilMs: this.#state.untilMs }
     }
-    if (this.#inFlight !== null) {
-      const { call, batch } = this.#inFlight
+    if (this.#state.kind === 'sent') {
+      const { call, batch } = this.#state
       // A request that can still be answered stays in flight, so that its tokens can be refunded.
       const isNeedless = first === null && (!connections.open || call.executed === 'no')
       if (call.waits ? !batch[0]!.waiting || this.#owner.heldUntilMs > nowMs : isNeedless) call.cancel()
     } else if (first === null) this.#owner.idle(this)
     else {
-      const pollMs = first === this.#polling || !canWait(this.#deps) ? this.#nextPollMs(first) : 0
-      const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, pollMs)
+      const dueMs = Math.max(this.#owner.heldUntilMs, this.#dueMs(first))
       if (dueMs > nowMs) wheel.set(this.#alarm, dueMs)
-      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#inDoubt?.batch ?? this.#batch(first), nowMs))
+      else NO_CONTEXT.runInAsyncScope(() => this.#send(first, nowMs))
     }
   }
 
@@ -215,31 +227,22 @@ export class KeyQueue {
     else this.#deps.wheel.set(this.#alarm, 0)
   }
 
-  #nextPollMs(first: Queued<KeyTake>): number {
-    const reply = this.#reply
-    if (reply === null || this.#woken || this.#room(first) >= first.least) return 0
-    const { admission, atMs } = reply
-    let waitMs = 0
-    if (!admission.admitted) waitMs = this.#rejectionOf(first, atMs)?.retryAfterMs ?? 0
-    else if (reply.plan === first.plan) waitMs = (first.least - admission.remaining) * (admission.nextMs ?? 0)
-    // A take is rejected early only on a current reply, and never on the estimate that follows an admission.
-    return atMs + waitMs >= first.timeout.deadlineMs ? 0 : atMs + Math.min(waitMs, this.#owner.pollMs)
+  /** When the state allows the next request. */
+  #dueMs(first: Queued<KeyTake>): number {
+    const state = this.#state
+    const polls =
+      ((state.kind === 'polling' || state.kind === 'refused') && state.take === first) || !canWait(this.#deps)
+    const backoffUntilMs = state.kind === 'backoff' || state.kind === 'inDoubt' ? state.untilMs : 0
+    return Math.max(backoffUntilMs, polls ? this.#nextPollMs(first) : 0)
   }
 
-  /** How many tokens one request for this take can expect, according to the last reply. */
-  #room({ plan }: KeyTake): number {
-    if (this.#reply === null || this.#reply.plan !== plan) return 0
-    const { admission } = this.#reply
-    if (admission.admitted) {
-      const isEnforced = admission.how === 'key' || admission.how === 'exact'
-      return Math.min(isEnforced ? admission.remaining : admission.limit, LIMITS.quotaTokensMax)
-    }
-    return Math.min(admission.remaining, this.#reply.least - 1)
+  #nextPollMs(take: Queued<KeyTake>): number {
+    return this.#replies.nextPollMs(take, take.timeout.deadlineMs, this.#owner.pollMs)
   }
 
   #batch(first: Queued<KeyTake>): Queued<KeyTake>[] {
     const batch = [first]
-    let room = first.upTo ? 0 : this.#room(first) - first.tokens
+    let room = first.upTo ? 0 : this.#replies.room(first.plan) - first.tokens
     for (let take = first.newer; take !== null && take.tokens <= room; take = take.newer) {
       if (take.upTo || take.plan !== first.plan) break
       batch.push(take)
@@ -248,47 +251,47 @@ export class KeyQueue {
     return batch
   }
 
-  #send(batch: readonly Queued<KeyTake>[], nowMs: number): void {
+  #send(oldest: Queued<KeyTake>, nowMs: number): void {
+    const state = this.#state
+    const replies = this.#replies
+    const earlier = state.kind === 'inDoubt' ? state : null
+    const batch = earlier?.batch ?? this.#batch(oldest)
     const first = batch[0]!
     const { plan, upTo, least, sinceMs, timeout } = first
     const cost = batch.reduce((sum, take) => sum + take.tokens, 0)
     // Waiting needs a reply from which the other takes can learn why they time out.
-    const waits = this.#reply !== null && this.#lastError === null && !this.#woken && this.#room(first) < least
+    const waits = state.kind !== 'refused' && replies.isUpToDate && replies.error === null && replies.room(plan) < least
     const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
     const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.key, plan)] }
     const waitMs = Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0)
-    const call = new KeyTakeCall(this.#deps, take, sinceMs, waitMs, this.#inDoubt?.call)
-    this.#inFlight = { call, batch }
-    this.#inDoubt = null
-    this.#asked = first
-    this.#sentMs = nowMs
-    this.#woken = false
+    const call = new KeyTakeCall(this.#deps, take, sinceMs, waitMs, earlier?.call)
+    const sent: Sent = { kind: 'sent', call, batch, sentMs: nowMs, wasWoken: false, isPeeking: false }
+    this.#state = sent
+    first.wasAsked = true
     call.criticality = this.#waiting.criticality
     call.takeDeadlineMs = timeout.deadlineMs
     call.submit()
-    void call.result
-      .then(
-        (admission) => this.#answered(batch, admission, upTo ? 1 : cost),
-        (error: LeaseholdError) => this.#failed(batch, error),
-      )
-      .then(() => {
-        this.#inFlight = null
+    void call.result.then(
+      (admission) => {
+        this.#answered(sent, admission, upTo ? 1 : cost)
         this.#advance()
-      })
+      },
+      (error: LeaseholdError) => {
+        this.#failed(sent, error)
+        this.#advance()
+      },
+    )
   }
 
-  #answered(batch: readonly Queued<KeyTake>[], admission: Admission, least: number): void {
+  #answered({ call, batch, wasWoken }: Sent, admission: Admission, least: number): void {
     const nowMs = this.#deps.wheel.checkStall()
-    this.#reply = { admission, plan: batch[0]!.plan, least, atMs: nowMs }
-    this.#lastError = null
-    const { call } = this.#inFlight!
+    const first = batch[0]!
+    this.#state = call.waits && !admission.admitted ? { kind: 'polling', take: first } : READY
+    this.#replies.answered({ admission, plan: first.plan, least, atMs: nowMs })
+    // The reply to a wait is up to date, whatever happened since it was sent.
+    if (wasWoken && !call.waits) this.#replies.outdate()
     this.#deps.abandonedTakes.observe(call.take, admission)
     this.#deps.abandonedTakes.add(call)
-    if (call.waits) {
-      // The reply to a wait is up to date, whatever happened since it was sent.
-      this.#woken = false
-      if (!admission.admitted) this.#polling = batch[0]!
-    }
     if (!admission.admitted) {
       this.#rejectHopeless(nowMs)
       return
@@ -302,7 +305,7 @@ export class KeyQueue {
         take.done({ ...admission, taken, remaining: Math.min(admission.limit, admission.remaining + rest) })
       else unused += taken
     }
-    if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused, batch[0]!.plan, admission.takenAtMs)
+    if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused, first.plan, admission.takenAtMs)
   }
 
   /** A refund that fails leaves the tokens charged, which errs on the side of the limit. */
@@ -321,53 +324,43 @@ export class KeyQueue {
    * that has not been executed yet, because it is withdrawn at once only if the queue is empty.
    */
   #errorFor(take: Queued<KeyTake>, error: LeaseholdError): LeaseholdError {
-    const { call, batch } = this.#inDoubt ?? this.#inFlight ?? {}
-    if (error.executed !== 'no' || isResult(error) || call === undefined) return error
+    const state = this.#state
+    if (error.executed !== 'no' || isResult(error) || (state.kind !== 'sent' && state.kind !== 'inDoubt')) return error
+    const { call, batch } = state
     const continues = call.state !== STATE.idle && this.#waiting.size > 0 && error.code !== 'CLOSED'
     if (call.executed !== 'unknown' && !continues) return error
-    if (this.#deps.abandonedTakes.isCounted(this.#owner.quota) === false || !batch!.includes(take)) return error
+    if (this.#deps.abandonedTakes.isCounted(this.#owner.quota) === false || !batch.includes(take)) return error
     const { code, message, retryAfterMs, retryable, cause } = error
     return new LeaseholdError(code, message, { executed: 'unknown', retryAfterMs, retryable, cause })
   }
 
-  #failed(batch: readonly Queued<KeyTake>[], error: LeaseholdError): void {
-    const { abandonedTakes } = this.#deps
-    const { call } = this.#inFlight!
-    const isRepeated = error.retryable || error.code === 'ABORTED'
-    if (isRepeated && abandonedTakes.concerns(call)) this.#inDoubt = this.#inFlight
-    else abandonedTakes.add(call)
-    if (error.code === 'ABORTED') return
-    if (error.code === 'INVALID_ARGUMENT') {
-      // It concerns one cost or plan. The burst may have been lowered, so a batch is retried one take at a time.
-      this.#sawInvalid = true
-      this.#lastError = null
-      if (batch.length > 1) this.#reply = null
-      else if (batch[0]!.waiting) batch[0]!.failed(error)
-    } else if (error.code === 'LIMIT_REACHED' && call.waits) {
-      // The member has no room for another waiter, but still decides a take that does not wait.
-      this.#backoffUntilMs = this.#nextPollMs(batch[0]!)
-      this.#woken = true
-    } else if (error.retryable && error.code !== 'CLOSED') {
-      this.#lastError = error
-      this.#backoffUntilMs = this.#deps.clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
-    } else this.failAll(error)
-  }
-
-  /** The last reply with the time that is left of it, if it is a rejection that applies to this take. */
-  #rejectionOf({ plan, least }: KeyTake, nowMs: number): Rejection | null {
-    const reply = this.#reply
-    if (reply === null || reply.admission.admitted || this.#woken) return null
-    if (reply.admission.reason === undefined && (plan !== reply.plan || least < reply.least)) return null
-    const retryAfterMs = Math.ceil(reply.atMs + reply.admission.retryAfterMs - nowMs)
-    return retryAfterMs > 0 ? { ...reply.admission, retryAfterMs } : null
+  #failed({ call, batch }: Sent, error: LeaseholdError): void {
+    const { abandonedTakes, clocks } = this.#deps
+    const first = batch[0]!
+    const isRefused = error.code === 'LIMIT_REACHED' && call.waits
+    const backsOff = error.retryable && !isRefused && error.code !== 'ABORTED' && error.code !== 'CLOSED'
+    const untilMs = backsOff ? clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0) : 0
+    if ((error.retryable || error.code === 'ABORTED') && abandonedTakes.concerns(call))
+      this.#state = { kind: 'inDoubt', call, batch, untilMs: isRefused ? this.#nextPollMs(first) : untilMs }
+    else {
+      abandonedTakes.add(call)
+      if (isRefused) this.#state = { kind: 'refused', take: first }
+      else this.#state = backsOff ? { kind: 'backoff', untilMs } : READY
+    }
+    if (backsOff) this.#replies.failed(error)
+    else if (error.code === 'INVALID_ARGUMENT') {
+      // It concerns one cost or plan, so a batch is retried one take at a time.
+      this.#replies.answeredInvalid(batch.length > 1)
+      if (batch.length === 1 && first.waiting) first.failed(error)
+    } else if (!isRefused && error.code !== 'ABORTED') this.failAll(error)
   }
 
   /** Rejects the new and the oldest takes if a current reply shows that they cannot succeed in time, or defers them. */
   #rejectHopeless(nowMs: number): void {
-    if (this.#reply?.admission.admitted !== false || nowMs - this.#reply.atMs >= CURRENT_MS) return
+    if (!this.#replies.canReject(nowMs)) return
     const waiting = this.#waiting
     const rejectIfLate = (take: Queued<KeyTake>): boolean => {
-      const rejection = this.#rejectionOf(take, nowMs)
+      const rejection = this.#replies.rejectionOf(take, nowMs)
       if (rejection === null || !isHopeless(take, rejection, nowMs)) return false
       take.done(rejection)
       return true
@@ -375,7 +368,7 @@ export class KeyQueue {
     for (let take = waiting.takeUnchecked(); take !== null; take = waiting.takeUnchecked()) rejectIfLate(take)
     for (let { first } = waiting; first !== null; first = waiting.first) {
       if (rejectIfLate(first)) continue
-      const rejection = this.deferred === null ? this.#rejectionOf(first, nowMs) : null
+      const rejection = this.deferred === null ? this.#replies.rejectionOf(first, nowMs) : null
       if (rejection === null || !lacksAllowance(rejection)) return
       first.defer(nowMs)
     }
@@ -383,16 +376,16 @@ export class KeyQueue {
 
   /** Rejects a take early if it must miss its deadline. While an older take waits, no other reply would show that. */
   #peekFor(take: Queued<KeyTake>): void {
-    const { call, batch } = this.#inFlight ?? {}
-    const first = batch?.[0]
-    if (this.#peeking || !take.waiting || !call?.waits || take.timeout.deadlineMs >= first!.timeout.deadlineMs) return
+    const sent = this.#state
+    if (sent.kind !== 'sent' || !sent.call.waits || sent.isPeeking) return
+    if (!take.waiting || take.timeout.deadlineMs >= sent.batch[0]!.timeout.deadlineMs) return
     const { clocks, timeoutMs } = this.#deps
     const { least: cost, plan } = take
-    this.#peeking = true
+    sent.isPeeking = true
     void sendTake(this.#deps, TAKE.peek, [{ quota: this.#owner.quota, key: this.key, cost, plan }], { timeoutMs })
       .catch(() => null)
       .then((reply) => {
-        this.#peeking = false
+        sent.isPeeking = false
         if (reply?.admitted !== false) return
         const nowMs = clocks.monotonicMs()
         for (let next: Queued<KeyTake> | null = take; next !== null; next = next.newer)
@@ -404,25 +397,21 @@ export class KeyQueue {
 
   /** Rejects the take if the member is answering, since the key was then short of tokens. Otherwise it fails. */
   readonly #timedOut = (take: Queued<KeyTake>, nowMs: number): void => {
-    const rejection = this.#rejectionOf(take, nowMs)
-    const isOverdue = this.#inFlight?.call.isQueued === false && nowMs - this.#sentMs >= UNAVAILABLE_MS
-    const isAnswering = this.#lastError === null && !isOverdue
-    const admission = this.#reply?.admission
-    const isShort = this.#room(this.#waiting.first!) < this.#waiting.tokens
-    const call = this.#inFlight?.call
+    const { quota } = this.#owner
+    const replies = this.#replies
+    const sent = this.#state.kind === 'sent' ? this.#state : null
+    const isOverdue = sent?.call.isQueued === false && nowMs - sent.sentMs >= UNAVAILABLE_MS
+    const isAnswering = replies.error === null && !isOverdue
+    // In an outage, even an outdated rejection holds, because a caller may answer an error by failing open.
+    const rejection = replies.isUpToDate || !isAnswering ? replies.rejectionOf(take, nowMs) : null
+    const shortage = isAnswering ? replies.shortage(quota, this.#waiting.first!.plan, this.#waiting.tokens) : null
     if (rejection !== null) take.done(rejection)
     // The call is still retrying, but this must not look like an outage either.
-    else if (call?.rejection?.code === 'LIMIT_REACHED' && !call.waits) take.failed(this.#deps.calls.errorOf(call))
-    else if (admission !== undefined && isShort && isAnswering) {
-      const { limit, resetMs, windowMs } = admission
-      const retryAfterMs = (admission.admitted ? admission.nextMs : admission.retryAfterMs) ?? resetMs
-      const limits = admission.limits?.map((one) => ({ ...one, exhausted: one.remaining < this.#waiting.tokens }))
-      const optional = { ...(windowMs !== undefined && { windowMs }), ...(limits && { limits }) }
-      take.done({ admitted: false, retryAfterMs, remaining: 0, limit, resetMs, quota: this.#owner.quota, ...optional })
-    } else if (this.#sawInvalid && isAnswering) {
-      // A backlog of invalid takes must not look like an outage, which a caller may answer by failing open.
-      take.failed(exceededError(this.#owner.quota, UNAVAILABLE_MS))
-    } else take.failed(this.#lastError ?? unreachableError(this.#owner.quota))
+    else if (sent?.call.rejection?.code === 'LIMIT_REACHED') take.failed(this.#deps.calls.errorOf(sent.call))
+    else if (shortage !== null) take.done(shortage)
+    // Nor must a backlog of invalid takes.
+    else if (replies.sawInvalid && isAnswering) take.failed(exceededError(quota, UNAVAILABLE_MS))
+    else take.failed(replies.error ?? unreachableError(quota))
     this.#advanceSoon()
   }
 }

@@ -4,6 +4,7 @@
  */
 
 import {
+  type ErrorCode,
   encodeRequest,
   OP,
   QUOTA_OPS,
@@ -82,6 +83,11 @@ export class KeyTakeCall extends TakeCall {
       ...(canWait(this.#deps) && { waitMs: this.#waitMs, ageMs }),
       ...(this.#counts && !this.waits && { retriesWithinMs: this.#leftMs() }),
     })
+  }
+
+  /** The queue polls when the tokens are due. A retry would come at any time, and use up the client's retry budget. */
+  override endsOn(code: ErrorCode): boolean {
+    return code === 'LIMIT_REACHED' && this.waits
   }
 
   override queuedForMs(): number {

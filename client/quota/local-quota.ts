@@ -22,8 +22,9 @@ import { checked, closedError, type LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
 import { Allotment } from './allotment.js'
-import { DrawSender, type SentDraw, UNAVAILABLE_MS } from './draw-sender.js'
+import { type DrawFailure, DrawSender, type SentDraw, UNAVAILABLE_MS } from './draw-sender.js'
 import { COLD_RETRY_MS, type QuotaState } from './quota-state.js'
+import { ReconnectDraw } from './reconnect-draw.js'
 import { Restocker } from './restocker.js'
 import { ALLOWED, denied, neverAdmittedError, SHADOWED, TAKEN } from './results.js'
 import { BURST_MS } from './stock.js'
@@ -33,6 +34,7 @@ import { WaitingTakes } from './waiting-takes.js'
 export class LocalQuota {
   readonly #state: QuotaState
   readonly #draws: DrawSender
+  readonly #reconnect: ReconnectDraw
   readonly #restocker: Restocker
   readonly #waiters: WaitingTakes
 
@@ -41,7 +43,9 @@ export class LocalQuota {
     this.#draws = new DrawSender(state, {
       answered: (drawn, mark, draw, nowMs) => this.#answered(drawn, mark, draw, nowMs),
       failed: (error, nowMs) => this.#failed(error, nowMs),
+      overdue: (nowMs) => this.#waiters.serve(nowMs),
     })
+    this.#reconnect = new ReconnectDraw(state, this.#draws)
     this.#restocker = new Restocker(state, this.#draws)
     this.#waiters = new WaitingTakes(state, this.#draws)
   }
@@ -77,7 +81,7 @@ export class LocalQuota {
   }
 
   connectionLost(): void {
-    this.#draws.connectionLost()
+    this.#reconnect.start()
   }
 
   /** Fails waiting takes, and resolves once unused tokens have been returned. `state.closed` must already be set. */
@@ -85,7 +89,7 @@ export class LocalQuota {
     this.#waiters.failAll(() => closedError('no'))
     this.#waiters.serve(this.#state.deps.clocks.monotonicMs())
     this.#restocker.close()
-    this.#draws.close()
+    this.#reconnect.close()
     return new Promise((resolve) => this.#state.reporter.close(resolve))
   }
 
@@ -143,8 +147,9 @@ export class LocalQuota {
       return state.spec.shadow ? this.#shadowed() : denied('empty', emptyMs)
     }
     this.#draws.draw(Math.max(shortfall, state.prefetchSize()), shortfall, nowMs)
-    if (this.#draws.lastError !== null) return this.#resultAfterError(this.#draws.lastError, nowMs)
-    if (this.#draws.unanswered) return this.#unavailable(COLD_RETRY_MS)
+    const { failure } = this.#draws
+    if (failure !== null) return this.#resultAfterError(failure, nowMs)
+    if (this.#draws.isOverdue) return this.#unavailable(COLD_RETRY_MS)
     if (state.spec.shadow) return this.#shadowed()
     // The quota is not known to be exhausted, and a draw is in flight.
     return denied('cold', COLD_RETRY_MS)
@@ -159,8 +164,8 @@ export class LocalQuota {
     return denied('cold', COLD_RETRY_MS)
   }
 
-  #resultAfterError(error: LeaseholdError, nowMs: number): TryTakeResult {
-    const afterMs = Math.max(COLD_RETRY_MS, this.#draws.backoffUntilMs - nowMs)
+  #resultAfterError({ error, untilMs }: DrawFailure, nowMs: number): TryTakeResult {
+    const afterMs = Math.max(COLD_RETRY_MS, untilMs - nowMs)
     if (error.code === 'QUOTA_NOT_FOUND') return denied('notFound', afterMs)
     if (error.retryable || error.code === 'CLOSED') return this.#unavailable(afterMs)
     throw error
@@ -192,7 +197,7 @@ export class LocalQuota {
     const leftMs = this.#state.pause.leftMs(nowMs)
     if (leftMs === 0) return false
     this.#state.returnTokens(nowMs)
-    this.#draws.queuedAtMember = null
+    this.#draws.leftQueue()
     this.#state.exhaustion.update(1, leftMs, true, nowMs)
     return true
   }
@@ -208,7 +213,7 @@ export class LocalQuota {
     const isNews = draw.pauseVersion === state.pause.version
     if (pausedMs > 0) {
       state.returnTokens(nowMs)
-      this.#draws.queuedAtMember = null
+      this.#draws.leftQueue()
       this.paused(isNews ? pausedMs : state.pause.leftMs(nowMs))
       return
     }
@@ -224,7 +229,7 @@ export class LocalQuota {
       borrowed = kind === 'queue' && (retryAfterMs > 0 || state.waiting.size === 0)
       state.reporter.track(state.allotment, borrowed, nowMs)
     }
-    if (added > 0) this.#draws.queuedAtMember = null
+    if (added > 0) this.#draws.leftQueue()
     // Only a draw for tokens that are needed now shows whether the quota is exhausted.
     if (kind === 'plain' || kind === 'queue' || added > 0) {
       const final = kind === 'queue' || pollMs === undefined
@@ -232,7 +237,7 @@ export class LocalQuota {
     }
     if (kind === 'stock') this.#restocker.setAllowed(stock)
     // A caller that keeps running low spends its tokens within moments.
-    const busy = state.waiting.size > 0 || nowMs - this.#draws.lowMs < BURST_MS
+    const busy = state.waiting.size > 0 || nowMs - state.demand.lowMs < BURST_MS
     const surplus = kind === 'stock' && !busy && state.peek() > stock
     if (surplus) state.allotment!.returnUnused(stock)
     this.#enforcePause(nowMs)

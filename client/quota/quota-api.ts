@@ -181,7 +181,11 @@ export class QuotaApi {
 
   resetKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
     const callOptions = parseCallOptions(this.#deps, 'resetKey', options, ADMIT_OPTIONS)
-    return adjustKey(this.#deps, { quota: name, key, tokens: null, plan: options.plan }, callOptions)
+    const reset = adjustKey(this.#deps, { quota: name, key, tokens: null, plan: options.plan }, callOptions)
+    return reset.then((info) => {
+      this.wake(name, key)
+      return info
+    })
   }
 
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {

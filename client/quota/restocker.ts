@@ -50,14 +50,14 @@ export class Restocker {
     const state = this.#state
     const stock = this.#stock
     stock.measure(nowMs)
-    if (state.closed || !stock.isWarm(nowMs) || this.#draws.lastError?.retryable === false) return
+    if (state.closed || !stock.isWarm(nowMs) || this.#draws.failure?.error.retryable === false) return
     const pausedMs = state.pause.leftMs(nowMs)
     if (pausedMs > 0) {
       this.#draws.pollPause(nowMs)
       this.#checkBy(nowMs + Math.min(pausedMs, BURST_MS))
       return
     }
-    if (this.#draws.capable < 0) return
+    if (!this.#draws.lastReply.isCapable) return
     const empty = state.exhaustion.leftMs(stock.cost, nowMs) > 0
     // Stocks never take more than half of a bucket. If it is empty, ask anyway, to learn of a raised limit.
     if (2 * stock.cost > state.spec.limit && !empty) return

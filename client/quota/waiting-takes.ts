@@ -7,6 +7,7 @@ import { abortedError, type LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { Alarm } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
+import { planForWaiters } from './draw-plan.js'
 import type { DrawSender } from './draw-sender.js'
 import { COLD_RETRY_MS, type QueuedTake, type QuotaState } from './quota-state.js'
 import { exceededError, neverAdmittedError, tooManyWaitingError, unreachableError } from './results.js'
@@ -91,14 +92,14 @@ export class WaitingTakes {
     if (first === null) {
       this.#setKeepAlive(false)
       wheel.clear(this.#alarm)
-      if (this.#draws.queuedAtMember !== null) this.#draws.request(this.#draws.planForWaiters, nowMs)
+      if (this.#draws.place !== null) this.#draws.request(planForWaiters, nowMs)
       return
     }
     const nextMs = Math.max(this.#draws.blockedUntilMs(true), this.#nextRequestMs(first, nowMs))
     if (nextMs > nowMs) wheel.set(this.#alarm, nextMs)
     else if (!this.#draws.inFlight) {
       this.#state.demand.measure(nowMs)
-      this.#draws.request(this.#draws.planForWaiters, nowMs)
+      this.#draws.request(planForWaiters, nowMs)
     }
   }
 
@@ -124,15 +125,16 @@ export class WaitingTakes {
       take.done({ taken: take.tokens, how: 'shadow' })
     } else if (spec.exceededBy(take.least) && spec.isCurrent(take.sinceMs, nowMs))
       take.failed(neverAdmittedError(state.name, take.least, spec.limit))
-    else if (this.#draws.lastError?.retryable === true && spec.failsOpen) this.#failOpen(take)
+    else if (spec.failsOpen && this.#draws.isInOutage(nowMs)) this.#failOpen(take, nowMs)
     else return false
     return true
   }
 
-  /** Admits a take without tokens, because no member can decide. */
-  #failOpen({ tokens, done }: QueuedTake): void {
+  /** Admits a take without tokens, because no member can decide. Only a draw can show that the outage has ended. */
+  #failOpen({ tokens, done }: QueuedTake, nowMs: number): void {
     this.#state.counts.unavailable++
     done({ taken: tokens, how: 'unavailable' })
+    this.#draws.draw(Math.max(1, this.#state.prefetchSize()), 1, nowMs)
   }
 
   /** When to draw for the first waiting take. */
@@ -140,8 +142,8 @@ export class WaitingTakes {
     const state = this.#state
     if (state.pause.leftMs(nowMs) === 0) {
       if (state.spec.exceededBy(first.least)) return nowMs
-      if (this.#draws.isCapable && !state.spec.shadow)
-        return this.#draws.queuedAtMember === first ? this.#draws.pollMs : nowMs
+      const { isCapable, place } = this.#draws
+      if (isCapable && !state.spec.shadow) return place?.take === first ? place.pollMs : nowMs
     }
     // The limit may have been raised, so a take is rejected only on a current reply.
     return this.#isLate(first, nowMs) ? nowMs : state.exhaustion.nextRequestMs(state.shortfall(first), nowMs)
@@ -175,11 +177,11 @@ export class WaitingTakes {
   /** Fails with QUOTA_EXCEEDED if a member reported a shortage. Otherwise the quota counts as unavailable. */
   readonly #timedOut = (take: QueuedTake, nowMs: number): void => {
     const emptyMs = this.#emptyMs(take, nowMs)
-    const replied = take.wasExhausted || this.#draws.queuedAtMember !== null || this.#draws.repliedMs >= take.sinceMs
-    if (emptyMs > 0 || (replied && this.#draws.lastError === null && !this.#draws.unanswered)) {
-      take.failed(this.#exceededError(take, nowMs))
-    } else if (this.#state.spec.failsOpen) this.#failOpen(take)
-    else take.failed(this.#draws.lastError ?? unreachableError(this.#state.name))
+    const { failure, isOverdue, lastReply, place } = this.#draws
+    const replied = take.wasExhausted || place !== null || lastReply.atMs >= take.sinceMs
+    if (emptyMs > 0 || (replied && failure === null && !isOverdue)) take.failed(this.#exceededError(take, nowMs))
+    else if (this.#state.spec.failsOpen) this.#failOpen(take, nowMs)
+    else take.failed(failure?.error ?? unreachableError(this.#state.name))
     this.#serveSoon()
   }
 

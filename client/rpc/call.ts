@@ -91,6 +91,8 @@ export abstract class Call extends Deadline {
   abstract failed(error: LeaseholdError): void
   /** Called whenever the cluster replies that it has queued the request. */
   enqueued(): void {}
+  /** Whether a retryable rejection fails the call instead of being retried. */
+  endsOn?(code: ErrorCode): boolean
   /** How much longer the request may wait in a queue on the cluster. */
   queuedForMs(): number {
     return 0

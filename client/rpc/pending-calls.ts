@@ -349,7 +349,7 @@ export class PendingCalls implements CallTable {
       if (this.#requeue(call, nowMs, retryAfterMs)) return
       this.#throttle.rejected(call, nowMs)
     }
-    if (!ERRORS[code].retryable) {
+    if (!ERRORS[code].retryable || call.endsOn?.(code)) {
       this.#fail(call, this.errorOf(call))
       return
     }

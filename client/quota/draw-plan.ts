@@ -1,0 +1,31 @@
+/** What a draw requests, and the plan of a draw for the takes that wait. */
+
+import type { QuotaState } from './quota-state.js'
+
+export interface DrawSpec {
+  /**
+   * `plain`: tokens for use now. `queue`: tokens for waiting takes, with a place in the member's queue. `leave`: gives
+   * up that place. `stock`: tokens to keep on hand for `tryTake`.
+   */
+  readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
+  readonly tokens: number
+  /** The smallest useful grant. */
+  readonly least: number
+  /** See DrawRequest.waitMs. */
+  readonly waitMs?: number
+}
+
+/** Runs for each attempt as it is sent. `capable` is whether the member supports queues and stocks. */
+export type DrawPlan = (capable: boolean, quota: QuotaState) => DrawSpec
+
+/** Draws for the waiting takes, or leaves the member's queue if there are none. */
+export const planForWaiters: DrawPlan = (capable, quota) => {
+  const { first, tokens } = quota.waiting
+  if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
+  const wanted = tokens + quota.prefetchSize()
+  if (!capable || quota.spec.shadow)
+    return { kind: 'plain', tokens: wanted - quota.peek(), least: Math.max(1, quota.shortfall(first)) }
+  const leftMs = Math.ceil(first.timeout.deadlineMs - quota.deps.clocks.monotonicMs())
+  const waitMs = Math.max(1, Math.min(leftMs, Number.MAX_SAFE_INTEGER))
+  return { kind: 'queue', tokens: wanted, least: first.least, waitMs }
+}
