@@ -1,5 +1,6 @@
 /** What a draw requests, and the plan of a draw for the takes that wait. */
 
+import { WAITING_COUNTS_REVISION } from '@leasehold/protocol'
 import type { QuotaState } from './quota-state.js'
 
 export interface DrawSpec {
@@ -13,6 +14,9 @@ export interface DrawSpec {
   readonly least: number
   /** See DrawRequest.waitMs. */
   readonly waitMs?: number
+  /** For display: how many takes wait, and how long the oldest has. */
+  readonly waiting?: number
+  readonly waitedMs?: number
 }
 
 /** Runs for each attempt as it is sent. `capable` is whether the member supports queues and stocks. */
@@ -20,12 +24,16 @@ export type DrawPlan = (capable: boolean, quota: QuotaState) => DrawSpec
 
 /** Draws for the waiting takes, or leaves the member's queue if there are none. */
 export const planForWaiters: DrawPlan = (capable, quota) => {
-  const { first, tokens } = quota.waiting
+  const { first, size, tokens } = quota.waiting
   if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
   const wanted = tokens + quota.prefetchSize()
   if (!capable || quota.spec.shadow)
     return { kind: 'plain', tokens: wanted - quota.peek(), least: Math.max(1, quota.shortfall(first)) }
-  const leftMs = Math.ceil(first.timeout.deadlineMs - quota.deps.clocks.monotonicMs())
+  const { clocks, connections } = quota.deps
+  const nowMs = clocks.monotonicMs()
+  const leftMs = Math.ceil(first.timeout.deadlineMs - nowMs)
   const waitMs = Math.max(1, Math.min(leftMs, Number.MAX_SAFE_INTEGER))
-  return { kind: 'queue', tokens: wanted, least: first.least, waitMs }
+  const spec = { kind: 'queue', tokens: wanted, least: first.least, waitMs } as const
+  if (connections.revision < WAITING_COUNTS_REVISION) return spec
+  return { ...spec, waiting: size, waitedMs: Math.round(nowMs - first.sinceMs) }
 }

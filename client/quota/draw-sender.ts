@@ -184,10 +184,10 @@ export class DrawSender {
       // The tokens on hand are too few for the first take. Holding them could block another client's take that needs
       // the whole burst.
       if (spec.kind === 'queue') quota.allotment?.returnUnused()
-      const { tokens, least, waitMs } = spec
+      const { tokens, least, waitMs, waiting, waitedMs } = spec
       const wanted = Math.max(least, Math.min(tokens, quota.spec.limit || LIMITS.quotaTokensMax))
       const usage = quota.reporter.report(quota.allotment?.connection === connection ? quota.allotment : null)
-      return encodeRequest(QUOTA_OPS.draw, { quota: quota.name, wanted, least, waitMs, ...usage })
+      return encodeRequest(QUOTA_OPS.draw, { quota: quota.name, wanted, least, waitMs, waiting, waitedMs, ...usage })
     }
     const answered = (code: number, reply: readonly unknown[], mark: Mark) =>
       code === 0 ? this.#answered(DRAWN.decode(reply), mark, draw, first) : this.#failed(outcomeError(code, reply))

@@ -1,12 +1,11 @@
 /** Reports the takes of a per-key quota that this process rejects on the reply to another take, which no member sees. */
 
-import { encodeRequest, LIMITS, OP, QUOTA_OPS, TAKE, TAKE_COUNTS_REVISION, takeItem } from '@leasehold/protocol'
-import { CallbackCall } from '../rpc/call.js'
+import { LIMITS, TAKE_COUNTS_REVISION, takeItem } from '@leasehold/protocol'
 import { Alarm } from '../time/timer-wheel.js'
 import type { KeyQueueDeps } from './key-queue.js'
+import { sendCounts } from './key-requests.js'
 
 const REPORT_MS = 5_000
-const REPLY_MS_MAX = 500
 /** Each key costs one request per report. The rejections of further keys are not counted. */
 const KEYS_MAX = 64
 
@@ -15,7 +14,7 @@ export class KeyDenials {
   readonly #quota: string
   /** `plan` is that of the latest take. Members show the key under it. */
   readonly #counts = new Map<string, { denied: number; plan: string | undefined }>()
-  readonly #alarm = new Alarm((nowMs) => this.#report(nowMs))
+  readonly #alarm = new Alarm(() => this.#report())
 
   constructor(deps: KeyQueueDeps, quota: string) {
     this.#deps = deps
@@ -35,16 +34,11 @@ export class KeyDenials {
     this.#counts.clear()
   }
 
-  #report(nowMs: number): void {
-    const { calls, connections } = this.#deps
-    const isCounted = () => connections.revision >= TAKE_COUNTS_REVISION
-    for (const [key, { denied, plan }] of connections.open && isCounted() ? this.#counts : []) {
-      const take = { mode: TAKE.peek, items: [takeItem(this.#quota, 1, key, plan)] }
-      const fields = () => encodeRequest(QUOTA_OPS.take, { take, ...(isCounted() && { denied }) })
-      const ignore = () => {}
-      const call = new CallbackCall({ op: OP.take, keepAlive: false, fields, answered: ignore, failed: ignore })
-      calls.submit(call, nowMs + REPLY_MS_MAX)
-    }
+  #report(): void {
+    const { open, revision } = this.#deps.connections
+    if (open && revision >= TAKE_COUNTS_REVISION)
+      for (const [key, { denied, plan }] of this.#counts)
+        sendCounts(this.#deps, takeItem(this.#quota, 1, key, plan), { denied }, TAKE_COUNTS_REVISION)
     this.#counts.clear()
   }
 }

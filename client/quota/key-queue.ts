@@ -59,6 +59,7 @@ export interface KeyCost {
 export interface KeyQueueOwner {
   readonly quota: string
   readonly denials: { count(key: string, plan: string | undefined): void }
+  readonly lengths: { changed(call: KeyTakeCall): void }
   /** The longest time between polls, because a key may be unblocked, refunded or reset at any moment. */
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
@@ -149,6 +150,7 @@ export class KeyQueue {
           stop()
           wheel.clear(take.timeout)
           this.#waiting.remove(take)
+          this.#lengthChanged()
           settle(value)
         }
       const least = cost.upTo ? 1 : cost.tokens
@@ -177,6 +179,7 @@ export class KeyQueue {
       const { deadlineMs } = take.timeout
       this.#rejectHopeless(clocks.monotonicMs())
       this.#peekFor(take)
+      this.#lengthChanged()
       this.#advance()
     })
   }
@@ -227,6 +230,11 @@ export class KeyQueue {
     else this.#deps.wheel.set(this.#alarm, 0)
   }
 
+  #lengthChanged(): void {
+    const state = this.#state
+    if (state.kind === 'sent' && state.call.waits && state.batch[0]!.waiting) this.#owner.lengths.changed(state.call)
+  }
+
   /** When the state allows the next request. */
   #dueMs(first: Queued<KeyTake>): number {
     const state = this.#state
@@ -264,7 +272,7 @@ export class KeyQueue {
     const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
     const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.key, plan)] }
     const waitMs = Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0)
-    const call = new KeyTakeCall(this.#deps, take, sinceMs, waitMs, earlier?.call)
+    const call = new KeyTakeCall(this.#deps, this.#waiting, take, sinceMs, waitMs, earlier?.call)
     const sent: Sent = { kind: 'sent', call, batch, sentMs: nowMs, wasWoken: false, isPeeking: false }
     this.#state = sent
     first.wasAsked = true
@@ -273,7 +281,7 @@ export class KeyQueue {
     call.submit()
     void call.result.then(
       (admission) => {
-        this.#answered(sent, admission, upTo ? 1 : cost)
+        this.#answered(sent, admission)
         this.#advance()
       },
       (error: LeaseholdError) => {
@@ -283,11 +291,11 @@ export class KeyQueue {
     )
   }
 
-  #answered({ call, batch, wasWoken }: Sent, admission: Admission, least: number): void {
+  #answered({ call, batch, wasWoken }: Sent, admission: Admission): void {
     const nowMs = this.#deps.wheel.checkStall()
     const first = batch[0]!
     this.#state = call.waits && !admission.admitted ? { kind: 'polling', take: first } : READY
-    this.#replies.answered({ admission, plan: first.plan, least, atMs: nowMs })
+    this.#replies.answered({ admission, plan: first.plan, least: call.least, atMs: nowMs })
     // The reply to a wait is up to date, whatever happened since it was sent.
     if (wasWoken && !call.waits) this.#replies.outdate()
     this.#deps.abandonedTakes.observe(call.take, admission)

@@ -6,6 +6,7 @@ import type { RequestOptions } from '../rpc/request.js'
 import { POLL_MS } from './exhaustion-cache.js'
 import { KeyDenials } from './key-denials.js'
 import { type KeyCost, KeyQueue, type KeyQueueDeps, type KeyQueueOwner } from './key-queue.js'
+import { KeyQueueLengths } from './key-queue-lengths.js'
 import type { Pause } from './pause.js'
 import { tooManyWaitingError } from './results.js'
 import { WAITING_MAX } from './take-queue.js'
@@ -27,6 +28,7 @@ const nameOf = ({ tokens, upTo, plan }: KeyCost): string => `${upTo ? 1 : tokens
 export class KeyQueues implements KeyQueueOwner {
   readonly quota: string
   readonly denials: KeyDenials
+  readonly lengths: KeyQueueLengths
   readonly #deps: KeyQueueDeps
   readonly #pause: Pause
   readonly #keys = new Map<string, WaitingKey>()
@@ -38,6 +40,7 @@ export class KeyQueues implements KeyQueueOwner {
     this.#deps = deps
     this.quota = quota
     this.denials = new KeyDenials(deps, quota)
+    this.lengths = new KeyQueueLengths(deps)
   }
 
   get pollMs(): number {
@@ -85,6 +88,7 @@ export class KeyQueues implements KeyQueueOwner {
 
   close(): void {
     this.denials.close()
+    this.lengths.close()
     for (const queue of this.#all()) queue.failAll(closedError('no'))
   }
 

@@ -1,8 +1,8 @@
 /** Takes that a member decides at once, in one round trip each. */
 
-import { type TakeMode, takeItem } from '@leasehold/protocol'
+import { encodeRequest, OP, QUOTA_OPS, TAKE, type TakeItem, type TakeMode, takeItem } from '@leasehold/protocol'
 import { abortedError, checked } from '../errors.js'
-import { STATE } from '../rpc/call.js'
+import { CallbackCall, STATE } from '../rpc/call.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
@@ -15,6 +15,7 @@ export interface TakeDeps extends MemberDeps {
   readonly abandonedTakes: AbandonedTakes
 }
 
+const COUNTS_REPLY_MS_MAX = 500
 const ITEM_OPTIONS: KnownOptions<QuotaItem> = { quota: true, cost: true, key: true, plan: true }
 
 interface SendOptions extends RequestOptions {
@@ -57,6 +58,20 @@ export function sendTake(
   call.result.then(ended, () => ended())
   calls.submit(call, clocks.monotonicMs() + timeoutMs)
   return call.result
+}
+
+/** Sends counts for display on a peek, to a member that speaks `revision`. They are lost if the request is. */
+export function sendCounts(
+  { calls, clocks, connections }: MemberDeps,
+  item: TakeItem,
+  counts: { readonly denied: number } | { readonly behind: number },
+  revision: number,
+): void {
+  const take = { mode: TAKE.peek, items: [item] }
+  const fields = () => encodeRequest(QUOTA_OPS.take, { take, ...(connections.revision >= revision && counts) })
+  const ignore = () => {}
+  const call = new CallbackCall({ op: OP.take, fields, answered: ignore, failed: ignore })
+  calls.submit(call, clocks.monotonicMs() + COUNTS_REPLY_MS_MAX)
 }
 
 /** The tokens that an admission cost. `shadow` and `whenUnavailable: 'allow'` admit for free, unless usage was counted. */

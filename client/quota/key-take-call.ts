@@ -8,9 +8,11 @@ import {
   encodeRequest,
   OP,
   QUOTA_OPS,
+  TAKE,
   TAKE_COUNTS_REVISION,
   TAKE_WAIT_MS_MIN,
   type TakeRequest,
+  WAITING_COUNTS_REVISION,
   WAITING_TAKES_REVISION,
 } from '@leasehold/protocol'
 import { abortedError } from '../errors.js'
@@ -29,15 +31,26 @@ export const canWait = ({ connections }: Deps): boolean => connections.revision 
 /** `result` rejects with ABORTED if the call is canceled before it has one. */
 export class KeyTakeCall extends TakeCall {
   readonly #deps: Deps
+  readonly #queue: { readonly size: number }
   readonly #sinceMs: number
   #waitMs: number
   #canceled = false
   /** When the oldest of its takes times out. Until then, a denial is followed by another request. */
   takeDeadlineMs = Number.NEGATIVE_INFINITY
+  /** The `takesBehind` that the member was last sent. */
+  reportedBehind = 0
 
-  constructor(deps: Deps, take: TakeRequest, sinceMs: number, waitMs: number, earlier?: TakeCall) {
+  constructor(
+    deps: Deps,
+    queue: { readonly size: number },
+    take: TakeRequest,
+    sinceMs: number,
+    waitMs: number,
+    earlier?: TakeCall,
+  ) {
     super(take, earlier)
     this.#deps = deps
+    this.#queue = queue
     this.#sinceMs = sinceMs
     this.#waitMs = earlier === undefined ? waitMs : TAKE_WAIT_MS_MIN
   }
@@ -50,6 +63,16 @@ export class KeyTakeCall extends TakeCall {
   /** Whether the member has confirmed that it waits. */
   get isQueued(): boolean {
     return this.state === STATE.queued
+  }
+
+  /** The fewest tokens that satisfy it. */
+  get least(): number {
+    return this.take.mode === TAKE.upTo ? 1 : this.take.items[0]!.cost
+  }
+
+  /** How many other takes are in its queue. A request that waits covers only one. */
+  get takesBehind(): number {
+    return Math.max(0, this.#queue.size - 1)
   }
 
   submit(): void {
@@ -78,8 +101,11 @@ export class KeyTakeCall extends TakeCall {
       this.deadlineMs = Math.min(this.deadlineMs, this.#replyByMs())
     }
     const ageMs = Math.round(this.#deps.clocks.monotonicMs() - this.#sinceMs)
+    const reportsBehind = this.waits && this.#deps.connections.revision >= WAITING_COUNTS_REVISION
+    this.reportedBehind = reportsBehind ? this.takesBehind : 0
     return encodeRequest(QUOTA_OPS.take, {
       take: this.take,
+      behind: this.reportedBehind || undefined,
       ...(canWait(this.#deps) && { waitMs: this.#waitMs, ageMs }),
       ...(this.#counts && !this.waits && { retriesWithinMs: this.#leftMs() }),
     })

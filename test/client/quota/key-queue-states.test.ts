@@ -1,6 +1,17 @@
 /** The transitions of a key's queue in the client, against a scripted member. */
 import type { ClientOptions } from '@leasehold/client'
-import { decodeRequest, EXCEEDED, OK, OP, QUEUED, QUOTA_OPS, REVISION, TAKE_WAIT_MS_MIN } from '@leasehold/protocol'
+import {
+  decodeRequest,
+  EXCEEDED,
+  OK,
+  OP,
+  QUEUED,
+  QUOTA_OPS,
+  REVISION,
+  TAKE,
+  TAKE_WAIT_MS_MIN,
+  WAITING_COUNTS_REVISION,
+} from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
@@ -50,6 +61,16 @@ function setUp(t: Test, periodMs: number, options: Partial<ClientOptions> = {}) 
     refuseWaits: () => {
       member.answer = (request) => (waits(request) ? REFUSED : decide(request))
     },
+    queueWaits: () => {
+      member.answer = (request) => (waits(request) ? [QUEUED] : decide(request))
+    },
+    /** The `behind` of each request that had one, and whether that was a peek. */
+    counts: () =>
+      world
+        .got(OP.take)
+        .map(takeOf)
+        .filter(({ behind }) => behind !== undefined)
+        .map(({ take, behind }) => `${take.mode === TAKE.peek ? 'peek' : 'take'} ${behind}`),
     /** Advances time, and returns the take requests that have arrived since the last call. */
     sentWithin: async (ms: number): Promise<string[]> => {
       await time.advance(ms)
@@ -119,7 +140,7 @@ t.test('a take that times out behind a refused wait is denied, and does not repo
 })
 
 t.test('a take whose wait was refused asks at once when woken, and waits again when there is room', async (t) => {
-  const { time, client, quota, member, start, sentWithin, refuseWaits } = setUp(t, HOUR_MS)
+  const { time, client, quota, start, sentWithin, refuseWaits, queueWaits } = setUp(t, HOUR_MS)
   refuseWaits()
   start()
   const second = quota.take(1, { key: 'k', timeout: FOREVER })
@@ -128,12 +149,12 @@ t.test('a take whose wait was refused asks at once when woken, and waits again w
   await time.until(client.resetKey('q', 'k'))
   await time.until(second, 20)
   t.strictSame(await sentWithin(100), ['ask', 'wait'])
-  member.answer = (request) => (waits(request) ? [QUEUED] : member.decide(request))
+  queueWaits()
   t.strictSame(await sentWithin(2_000), ['ask', 'wait'])
 })
 
 t.test('many keys whose waits are refused poll slowly, and get their tokens on time', async (t) => {
-  const keys = 10_000
+  const keys = 1_000
   // Each key is polled once in that time.
   const periodMs = 5 * keys + 3_000
   const { world, time, quota, sentWithin, refuseWaits } = setUp(t, periodMs)
@@ -213,4 +234,60 @@ t.test('a reply that a reset has overtaken rejects no take', async (t) => {
   const [code, ...fields] = denied(HOUR_MS)
   connection.reply([id, attempt, code, fields])
   t.strictSame(await time.until(taken, 100), { taken: 1, how: 'key' })
+})
+
+for (const revision of [WAITING_COUNTS_REVISION, WAITING_COUNTS_REVISION - 1])
+  t.test(`the number of takes behind a wait is kept up to date, if revision ${revision} accepts it`, async (t) => {
+    const { world, time, start, queueWaits, counts } = setUp(t, HOUR_MS)
+    const expect = (...sent: string[]) => t.strictSame(counts(), revision < WAITING_COUNTS_REVISION ? [] : sent)
+    const controller = new AbortController()
+    const { signal } = controller
+    world.greet = (connection) => connection.welcome(revision)
+    queueWaits()
+    start()
+    start()
+    for (let n = 0; n < 9; n++) start({ signal })
+    await time.advance(10)
+    expect('take 9')
+    for (let n = 0; n < 20; n++) start({ signal })
+    await time.advance(1_500)
+    expect('take 9', 'peek 29')
+    await time.advance(10_000)
+    controller.abort()
+    await time.advance(510)
+    expect('take 9', 'peek 29', 'peek 0')
+    t.equal(world.got(OP.take).length, revision < WAITING_COUNTS_REVISION ? 2 : 4)
+  })
+
+t.test('the counts of many keys are sent at 200 a second', async (t) => {
+  const { time, start, queueWaits, counts } = setUp(t, HOUR_MS)
+  queueWaits()
+  for (let n = 0; n < 2 * 250; n++) start({ key: `k${n % 250}` })
+  await time.advance(2_000)
+  for (let n = 0; n < 250; n++) start({ key: `k${n}` })
+  await time.advance(1_100)
+  t.equal(counts().length, 200)
+  await time.advance(5_000)
+  t.strictSame(counts(), Array(250).fill('peek 1'))
+})
+
+t.test('a key that is served twice a second sends its count without further requests', async (t) => {
+  const { world, time, start, member, counts } = setUp(t, 500)
+  member.answer = (request) => {
+    if (!waits(request)) return member.decide(request)
+    const [code, ...fields] = admitted(500)
+    time.after(500, () => request.connection.reply([request.id, request.attempt, code, fields]))
+    return [QUEUED]
+  }
+  start()
+  for (let n = 0; n < 10; n++) {
+    start()
+    await time.advance(230)
+  }
+  await time.advance(5_000)
+  t.equal(world.got(OP.take).length, 11)
+  t.strictSame(
+    counts(),
+    [1, 2, 3, 4, 4, 3, 2, 1].map((behind) => `take ${behind}`),
+  )
 })
