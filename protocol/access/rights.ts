@@ -1,6 +1,6 @@
 /** A principal's permissions: the union of the rules of its roles. Anything that no rule allows is denied. */
 
-import type { QuotaSpec } from '../quota/spec.js'
+import { QUOTA_SETTING_NAMES, QUOTA_SETTINGS, type QuotaSpec } from '../quota/spec.js'
 import type { Role, Verb } from './access.js'
 import { matchesPattern } from './groups.js'
 
@@ -72,8 +72,7 @@ export function missingQuotaRight(
   return `lacks quota set on ${which}, which limits ${name}: ${name} must keep its parent, and cannot be deleted or put in shadow mode`
 }
 
-/** The fields that decide how much of its parent a quota gets. */
-const SHARE_FIELDS = ['parent', 'weight', 'guaranteedPercent', 'borrow', 'whenUnavailable'] as const
+const SHARE_FIELDS = QUOTA_SETTING_NAMES.filter((name) => QUOTA_SETTINGS[name].affectsParent)
 
 function ancestorsOf(specOf: (name: string) => QuotaSpec | undefined, spec: QuotaSpec | undefined): string[] {
   return spec?.parent ? [spec.parent, ...ancestorsOf(specOf, specOf(spec.parent))] : []

@@ -91,7 +91,7 @@ type ValueOf<F> = F extends Field<infer T> ? T : never
 type Optional = { readonly optional: unknown }
 type Required<F> = { readonly [K in keyof F as F[K] extends Optional ? never : K]: ValueOf<F[K]> }
 type Optionals<F> = { readonly [K in keyof F as F[K] extends Optional ? K : never]?: ValueOf<F[K]> }
-type ValuesOf<F> = Required<F> & Optionals<F>
+export type ValuesOf<F> = Required<F> & Optionals<F>
 type Sent<F> = { [K in keyof F as F[K] extends { readonly from: string } ? never : K]: F[K] }
 
 type Unbranded<T> = T extends number ? number : T

@@ -7,13 +7,13 @@ import { LIMIT_STATE } from '../quota/limit-state.js'
 import {
   checkQuotaKey,
   checkQuotaSpec,
-  hasAllowanceFields,
+  formatOfQuota,
   type QuotaSpec,
   quotaFields,
   quotaOfFields,
   type WhenUnavailable,
 } from '../quota/spec.js'
-import { readTake, TAKE, TAKE_WAIT_MS_MAX, takeFields } from '../quota/take.js'
+import { readTake, TAKE, TAKE_OPTIONS, takeCount, takeFields } from '../quota/take.js'
 import { checkInteger, checkVisible } from '../validate/checks.js'
 import { CHANGED, DETAIL, EMPTY, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED, RETRY_AFTER_MS } from './common.js'
 import {
@@ -41,10 +41,7 @@ const QUOTA_SPEC: Field<QuotaSpec> = {
       return spec
     },
   }),
-  formatOf(spec) {
-    if (hasAllowanceFields(spec)) return ALLOWANCE_FORMAT
-    return Object.keys(spec.plans).length > 0 ? KEY_FORMAT : QUOTA_FORMAT
-  },
+  formatOf: formatOfQuota,
 }
 const CONDITION = { ...trailing(IF_VERSION, { format: CONDITION_FORMAT }), from: 'http' } as const
 export const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
@@ -175,9 +172,6 @@ export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
  */
 export const DRAW_STOCK = -1
 
-const takeCount = (tag: number, description: string) =>
-  tagged(integer(0, LIMITS.quotaTokensMax, description), { tag, format: QUOTA_FORMAT })
-
 const CHANGE = {
   reply: CHANGED,
   workClass: 'acquire',
@@ -236,34 +230,16 @@ export const QUOTA_OPS = {
     growth: 'disk',
   }),
   /**
-   * `waitMs` and `ageMs` are those of TakeRequest, and require WAITING_TAKES_REVISION. A take that waits first gets a
-   * QUEUED reply without fields. A later attempt of the same request replaces it.
+   * A take that waits first gets a QUEUED reply without fields. A later attempt of the same request replaces it.
    *
-   * An `abandoned` attempt takes nothing, and requires ALLOWANCES_REVISION. If allowances were charged for an earlier
-   * attempt, it gets that admission, which its client can refund. Otherwise it gets STALE, and they will not be charged.
+   * An `abandoned` attempt takes nothing. If allowances were charged for an earlier attempt, it gets that admission,
+   * which its client can refund. Otherwise it gets STALE, and they will not be charged.
    */
   take: query(
     {
       ...USE,
       number: 22,
-      fields: {
-        take: internal({ write: takeFields, read: readTake }),
-        waitMs: tagged(integer(0, TAKE_WAIT_MS_MAX, 'How long to wait for tokens'), { tag: 1, format: QUOTA_FORMAT }),
-        ageMs: tagged(natural('How long the take has already waited'), { tag: 2, format: QUOTA_FORMAT }),
-        abandoned: tagged(flag('Only find out whether an earlier attempt was charged'), {
-          tag: 3,
-          format: QUOTA_FORMAT,
-        }),
-        /** That of TakeRequest. It requires TAKE_COUNTS_REVISION. */
-        retriesWithinMs: tagged(natural('A denial with a shorter retry time is not final'), {
-          tag: 4,
-          format: QUOTA_FORMAT,
-        }),
-        /** That of TakeRequest. It requires TAKE_COUNTS_REVISION. */
-        denied: takeCount(5, 'Takes of the key that the client has rejected without a request'),
-        /** That of TakeRequest. It requires WAITING_COUNTS_REVISION. */
-        behind: takeCount(6, 'Further takes of the key that wait in the client'),
-      },
+      fields: { take: internal({ write: takeFields, read: readTake }), ...TAKE_OPTIONS },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],
     },

@@ -2,22 +2,27 @@
  * Quota specs: their types, defaults and validation. A spec is an object in the HTTP API and the client library, and a
  * flat array on the wire, in the log and in stored rows. Below, `n × (...)` is a count followed by that many groups.
  *
- *   [parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable,
- *    n × (tokens, perMs, burst), n × (key, quota)]
+ *   [...the untagged QUOTA_SETTINGS, n × (tokens, perMs, burst), n × (key, quota)]
  *
  * From format 3, if there are plans, this is followed by [true, n × (name, n × (tokens, perMs, burst))].
  *
  * From format 5, if `allowances` or `timeZone` is given, [false, timeZone, complete, n × (limit, n × (tokens, per))]
  * follows. Limit 0 is the quota's own, and its plans count from 1. A limit that is not listed has `allowances: []` if
  * `complete` is true, and otherwise omits them.
+ *
+ * Last comes [null, tag, value] for each tagged setting that is present.
  */
 
 import { ArrayReader } from '../codec/array-reader.js'
+import { oneOf } from '../codec/reply.js'
+import { ALLOWANCE_FORMAT, KEY_FORMAT, QUOTA_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
+import { flag, integer, nullable, scalar, text } from '../operations/fields.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkArray, checkBoolean, checkInteger, checkNatural, checkString, checkText } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
 import { type Allowance, checkAllowances, checkTimeZone, DEFAULT_TIME_ZONE, PERIODS, type Period } from './allowance.js'
+import { type Scalar, type SettingsOf, settingsCodec } from './settings.js'
 import { parseRateForm } from './short-forms.js'
 
 /**
@@ -146,19 +151,89 @@ export interface Flow {
   readonly perMs: number
 }
 
+/** The fields of a spec that have one scalar value. */
+export type QuotaSettings = Omit<QuotaSpec, keyof QuotaPlan | 'timeZone' | 'keys' | 'plans'>
+
+/** Declares each setting for the encodings, HTTP and the CLI. ../operations/README.md explains how to add one. */
+export const QUOTA_SETTINGS: SettingsOf<QuotaSettings> = {
+  parent: {
+    ...nullable(text('A quota that every take from this one also takes from', checkName)),
+    default: null,
+    affectsParent: true,
+    flag: {
+      name: 'parent',
+      format: 'name',
+      value: 'QUOTA',
+      help: 'parent quota; every take is also charged to the parent',
+    },
+  },
+  weight: {
+    ...integer(1, LIMITS.quotaWeightMax, 'Relative share of the parent under contention'),
+    default: 1,
+    affectsParent: true,
+    flag: { name: 'weight', help: "share of the parent's tokens relative to sibling quotas, when tokens are scarce" },
+  },
+  guaranteedPercent: {
+    ...integer(0, 100, "Percentage of the parent's tokens that goes to this quota first"),
+    default: 0,
+    affectsParent: true,
+    flag: {
+      name: 'guaranteed',
+      value: 'PERCENT',
+      help: "percentage of the parent's tokens that this quota gets first",
+    },
+  },
+  borrow: {
+    ...flag('Whether it may use more of the parent than guaranteedPercent'),
+    default: true,
+    affectsParent: true,
+    flag: { name: 'no-borrow', help: 'never use more of the parent than --guaranteed' },
+  },
+  initial: {
+    ...nullable(integer(0, LIMITS.quotaTokensMax, 'Tokens that a new bucket starts with; null means full')),
+    default: null,
+    affectsParent: false,
+    flag: { name: 'initial', help: 'tokens in the bucket when the quota is created (default: full)' },
+  },
+  perKey: {
+    ...flag('Keep a separate bucket for each rate-limit key'),
+    default: false,
+    affectsParent: false,
+    flag: { name: 'per-key', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
+  },
+  shadow: {
+    ...flag('Count requests but never deny them'),
+    default: false,
+    // Turning it on needs `quota:set` on every ancestor, which `missingQuotaRight` checks separately.
+    affectsParent: false,
+    flag: { name: 'shadow', help: 'count usage, but never deny a take' },
+  },
+  whenUnavailable: {
+    ...scalar(
+      oneOf(['deny', 'allow'], 'What to do with a take that cannot be decided because there is no leader').schema,
+      checkWhenUnavailable,
+    ),
+    default: 'deny',
+    affectsParent: true,
+    flag: { name: 'when-unavailable', value: 'ANSWER', help: 'what to do with a take if the cluster cannot decide it' },
+  },
+}
+
+const SETTINGS = settingsCodec<QuotaSettings>(QUOTA_SETTINGS)
+
+export const QUOTA_SETTING_NAMES = Object.keys(QUOTA_SETTINGS) as readonly (keyof QuotaSettings)[]
+
+export const QUOTA_FIELD_NAMES: readonly string[] = [
+  'bandwidths',
+  'allowances',
+  'timeZone',
+  ...QUOTA_SETTING_NAMES,
+  'keys',
+  'plans',
+]
+
 /** Defaults for omitted fields. */
-export const QUOTA_DEFAULTS = {
-  parent: null,
-  weight: 1,
-  guaranteedPercent: 0,
-  borrow: true,
-  initial: null,
-  perKey: false,
-  shadow: false,
-  whenUnavailable: 'deny',
-  keys: [],
-  plans: {},
-} as const satisfies Partial<QuotaSpec>
+export const QUOTA_DEFAULTS: Omit<QuotaSpec, 'bandwidths'> = { ...SETTINGS.check({}), keys: [], plans: {} }
 
 /**
  * Stands in for the bandwidths of a limit that has only allowances, in every checked spec. Clients up to 0.3.0 cannot
@@ -220,6 +295,12 @@ export const withAllowanceDefaults = (spec: QuotaSpec): QuotaSpec => ({
 export const hasAllowanceFields = (spec: QuotaSpec): boolean =>
   spec.timeZone !== undefined || limitsOf(spec).some(({ allowances }) => allowances !== undefined)
 
+/** The first format that can store the spec. */
+export function formatOfQuota(spec: QuotaSpec): number {
+  const withoutAllowances = Object.keys(spec.plans).length > 0 ? KEY_FORMAT : QUOTA_FORMAT
+  return Math.max(hasAllowanceFields(spec) ? ALLOWANCE_FORMAT : withoutAllowances, ...SETTINGS.formatsOf(spec))
+}
+
 /** The smallest burst, which is the most that one take can cost. */
 export function burstOf({ bandwidths }: QuotaSpec): number {
   let least = Number.POSITIVE_INFINITY
@@ -243,27 +324,19 @@ export function planOf({ plans }: QuotaSpec, name: string): QuotaPlan | undefine
 export function checkQuotaSpec(value: unknown): QuotaSpec {
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw invalidValue('quota', 'an object', value)
-  const given = value as Record<string, unknown>
-  for (const field of Object.keys(given)) {
-    if (!['bandwidths', 'allowances', 'timeZone'].includes(field) && !Object.hasOwn(QUOTA_DEFAULTS, field)) {
-      throw invalidArgument(`${field} is not a quota field`)
-    }
-  }
-  const defined = Object.fromEntries(Object.entries(given).filter(([, field]) => field !== undefined))
-  const spec = { ...QUOTA_DEFAULTS, ...defined } as Record<keyof QuotaSpec, unknown>
+  const given: Record<string, unknown> = { ...value }
+  for (const field of Object.keys(given))
+    if (!QUOTA_FIELD_NAMES.includes(field)) throw invalidArgument(`${field} is not a quota field`)
+  const { bandwidths, allowances, timeZone, keys = [], plans = {} } = given
+  const limit = checkLimit(bandwidths, allowances, '')
   return checkConstraints({
-    ...checkLimit(spec.bandwidths, spec.allowances, ''),
-    ...(spec.timeZone !== undefined && { timeZone: checkTimeZone(spec.timeZone) }),
-    parent: spec.parent === null ? null : checkName(spec.parent, 'parent'),
-    weight: checkInteger(spec.weight, 'weight', 1, LIMITS.quotaWeightMax),
-    guaranteedPercent: checkInteger(spec.guaranteedPercent, 'guaranteedPercent', 0, 100),
-    borrow: checkBoolean(spec.borrow, 'borrow'),
-    initial: spec.initial === null ? null : checkInteger(spec.initial, 'initial', 0, LIMITS.quotaTokensMax),
-    perKey: checkBoolean(spec.perKey, 'perKey'),
-    shadow: checkBoolean(spec.shadow, 'shadow'),
-    whenUnavailable: checkWhenUnavailable(spec.whenUnavailable),
-    keys: checkArray(spec.keys, 'keys').map(checkKeyOverride),
-    plans: checkPlans(spec.plans),
+    // If a spread came first, V8 would give each spec its own hidden class.
+    bandwidths: limit.bandwidths,
+    ...(limit.allowances && { allowances: limit.allowances }),
+    ...(timeZone !== undefined && { timeZone: checkTimeZone(timeZone) }),
+    ...SETTINGS.check(given),
+    keys: checkArray(keys, 'keys').map(checkKeyOverride),
+    plans: checkPlans(plans),
   })
 }
 
@@ -274,15 +347,9 @@ export function checkQuotaKey(value: unknown, field = 'key'): string {
   return key
 }
 
-/** Validates the cost of a take. Whether it exceeds the quota's burst is checked later. */
-export function checkCost(value: unknown, field = 'cost'): number {
-  return checkInteger(value, field, 1, LIMITS.quotaTokensMax)
-}
-
-export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)[] {
-  const { parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable } = spec
-  const fields: (string | number | boolean | null)[] = [parent, weight, guaranteedPercent, borrow]
-  fields.push(initial, perKey, shadow, whenUnavailable, spec.bandwidths.length)
+export function quotaFields(spec: QuotaSpec): Scalar[] {
+  const fields = SETTINGS.writeFixed(spec)
+  fields.push(spec.bandwidths.length)
   for (const { tokens, perMs, burst } of spec.bandwidths) fields.push(tokens, perMs, burst)
   fields.push(spec.keys.length)
   for (const [key, quota] of spec.keys) fields.push(key, quota)
@@ -292,7 +359,12 @@ export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)
     fields.push(name, bandwidths.length)
     for (const { tokens, perMs, burst } of bandwidths) fields.push(tokens, perMs, burst)
   }
-  if (!hasAllowanceFields(spec)) return fields
+  if (hasAllowanceFields(spec)) pushAllowances(fields, spec)
+  fields.push(...SETTINGS.writeTagged(spec))
+  return fields
+}
+
+function pushAllowances(fields: Scalar[], spec: QuotaSpec): void {
   const limits = limitsOf(spec)
   const complete = limits.every(({ allowances }) => allowances !== undefined)
   const listed = [...limits.entries()].filter(
@@ -303,12 +375,11 @@ export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)
     fields.push(index, allowances!.length)
     for (const { tokens, per } of allowances!) fields.push(tokens, per)
   }
-  return fields
 }
 
 /** Decodes the spec that starts at index `from`, and returns the index after it. Throws ProtocolError. */
 export function quotaOfFields(f: readonly unknown[], from: number): { readonly spec: QuotaSpec; readonly end: number } {
-  let at = from + 8
+  let at = from + SETTINGS.fixedCount
   const readBandwidths = () => {
     const bandwidths: unknown[] = []
     for (let left = checkNatural(f[at++], 'bandwidths'); left > 0 && at < f.length; left--, at += 3) {
@@ -338,21 +409,9 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
     })
     at = reader.at
   }
-  if (at > f.length) throw invalidArgument('quota spec is truncated')
-  const spec = checkQuotaSpec({
-    plans: Object.fromEntries(plans),
-    ...own,
-    keys,
-    parent: f[from],
-    weight: f[from + 1],
-    guaranteedPercent: f[from + 2],
-    borrow: f[from + 3],
-    initial: f[from + 4],
-    perKey: f[from + 5],
-    shadow: f[from + 6],
-    whenUnavailable: f[from + 7],
-  })
-  return { spec, end: at }
+  const { values, end } = SETTINGS.read(f, from, at)
+  if (end > f.length) throw invalidArgument('quota spec is truncated')
+  return { spec: checkQuotaSpec({ ...own, ...values, keys, plans: Object.fromEntries(plans) }), end }
 }
 
 function checkLimit(bandwidths: unknown, givenAllowances: unknown, prefix: string): QuotaPlan {
@@ -411,8 +470,8 @@ function checkKeyOverride(value: unknown, at: number): readonly [string, string]
 }
 
 function checkWhenUnavailable(value: unknown): WhenUnavailable {
-  const text = checkText(value, 'whenUnavailable')
-  if (text === 'deny' || text === 'allow') return text
+  const answer = checkText(value, 'whenUnavailable')
+  if (answer === 'deny' || answer === 'allow') return answer
   throw invalidValue('whenUnavailable', 'deny or allow', value)
 }
 

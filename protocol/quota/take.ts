@@ -1,14 +1,28 @@
 /**
- * Takes, and their encoding in a request. `key` is null except for a per-key quota.
+ * Takes: their fields, and their encoding in a request. TAKE_OPTIONS follow this array as tagged fields.
  *
  *   [mode, ...(quota, cost, key)], or if any item has a plan, [mode + 4, ...(quota, cost, key, plan)]
  */
 import type { ArrayReader } from '../codec/array-reader.js'
+import { KEY_FORMAT, QUOTA_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
+import {
+  type Field,
+  flag,
+  integer,
+  NAME,
+  natural,
+  nullable,
+  tagged,
+  text,
+  trailing,
+  withDefault,
+} from '../operations/fields.js'
+import type { ValuesOf } from '../operations/operation.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkInteger } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import { checkCost, checkQuotaKey } from './spec.js'
+import { checkQuotaKey } from './spec.js'
 
 /**
  * Take modes.
@@ -21,29 +35,56 @@ import { checkCost, checkQuotaKey } from './spec.js'
 export const TAKE = { all: 0, upTo: 1, peek: 2, check: 3 } as const
 export type TakeMode = (typeof TAKE)[keyof typeof TAKE]
 
-export interface TakeItem {
-  readonly quota: string
-  readonly cost: number
-  readonly key: string | null
-  /** The plan that limits the key. If absent, the request selects no plan. */
-  readonly plan?: string
+/** The largest Leasehold-Waited-Ms. A take that has waited longer than a week keeps sending it. */
+export const TAKE_AGE_MS_MAX = 604_800_000
+
+/** The longest `waitMs` in a session, which is the longest delay of a timer. */
+export const TAKE_WAIT_MS_MAX = 2 ** 31 - 1
+/** A take with this `waitMs` is served if it is its turn, and otherwise denied. It gets no QUEUED reply. */
+export const TAKE_WAIT_MS_MIN = 1
+
+const KEY_RULE = `1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8; required by per-key quotas, rejected by others`
+
+/** What a take asks of one quota. */
+export const TAKE_ITEM = {
+  quota: NAME,
+  cost: withDefault(integer(1, LIMITS.quotaTokensMax, 'Tokens to take'), 1),
+  /** Null except for a per-key quota. */
+  key: withDefault(nullable(text(`Rate-limit key, ${KEY_RULE}`, checkQuotaKey)), null),
+  /** If absent, the request selects no plan. */
+  plan: trailing(text("One of the quota's plans, which sets the limit for the key", checkName), { format: KEY_FORMAT }),
 }
 
-export interface TakeRequest {
+export type TakeItem = ValuesOf<typeof TAKE_ITEM>
+
+const option = <T>(tag: number, field: Field<T>) => tagged(field, { tag, format: QUOTA_FORMAT })
+
+/** An optional number of takes, for display only. */
+export const takeCount = (tag: number, description: string) =>
+  option(tag, integer(0, LIMITS.quotaTokensMax, description))
+
+/** What a session may add to a take. A member rejects a request with an option that it does not know. */
+export const TAKE_OPTIONS = {
+  /** Only for one item, in the modes `all` and `upTo`. It requires WAITING_TAKES_REVISION. */
+  waitMs: option(1, integer(0, TAKE_WAIT_MS_MAX, 'How long to wait for tokens')),
+  /** With `waitMs`. A key's queue is ordered by age. */
+  ageMs: option(2, natural('How long the take has already waited elsewhere')),
+  /** Its caller has given up. It requires ALLOWANCES_REVISION. */
+  abandoned: option(3, flag('Only find out whether allowances were charged for an earlier attempt')),
+  /** Such a denial is not counted. It requires TAKE_COUNTS_REVISION. */
+  retriesWithinMs: option(4, natural('The sender asks again after a denial with a shorter retry time')),
+  /** With a peek. It requires TAKE_COUNTS_REVISION. */
+  denied: takeCount(5, 'Takes of the key that the sender has rejected without a request'),
+  /** It requires WAITING_COUNTS_REVISION. */
+  behind: takeCount(6, 'Further takes of the key that wait in the sender, behind this one'),
+}
+
+type Declared = ValuesOf<typeof TAKE_OPTIONS>
+type TakeOptions = { readonly [Name in keyof Declared]?: Declared[Name] | undefined }
+
+export interface TakeRequest extends TakeOptions {
   readonly mode: TakeMode
   readonly items: readonly TakeItem[]
-  /** How long the take may wait for its tokens. Only for one item, in the modes `all` and `upTo`. */
-  readonly waitMs?: number | undefined
-  /** With `waitMs`: how long it has already waited elsewhere. A key's queue is ordered by age. */
-  readonly ageMs?: number | undefined
-  /** Its caller has given up, so it only finds out whether allowances were charged for an earlier attempt. */
-  readonly abandoned?: boolean | undefined
-  /** Its sender asks again if a denial's retry time is below this, so such a denial is not counted. */
-  readonly retriesWithinMs?: number | undefined
-  /** With a peek: how many takes of its key the sender has rejected by itself. For display only. */
-  readonly denied?: number | undefined
-  /** How many further takes of its key wait in the sender, behind this one. For display only. */
-  readonly behind?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */
@@ -56,13 +97,26 @@ export interface TakeRequest {
   readonly onTurn?: () => void
 }
 
-/** The largest Leasehold-Waited-Ms. A take that has waited longer than a week keeps sending it. */
-export const TAKE_AGE_MS_MAX = 604_800_000
-
-/** The longest `waitMs` in a session, which is the longest delay of a timer. */
-export const TAKE_WAIT_MS_MAX = 2 ** 31 - 1
-/** A take with this `waitMs` is served if it is its turn, and otherwise denied. It gets no QUEUED reply. */
-export const TAKE_WAIT_MS_MIN = 1
+/** The take of a session's request. It is one literal because a spread is several times slower. */
+export function sessionTake(
+  request: TakeOptions & { readonly take: TakeRequest },
+  idempotencyKey: string,
+  requestId: number,
+): TakeRequest & Record<keyof TakeOptions, unknown> {
+  return {
+    mode: request.take.mode,
+    items: request.take.items,
+    waitMs: request.waitMs,
+    ageMs: request.ageMs,
+    abandoned: request.abandoned,
+    retriesWithinMs: request.retriesWithinMs,
+    denied: request.denied,
+    behind: request.behind,
+    idempotencyKey,
+    requestId,
+    countsAttempts: true,
+  }
+}
 
 /** Added to the mode if the items include plans. */
 const WITH_PLANS = 4
@@ -88,12 +142,16 @@ export function readTake(reader: ArrayReader): TakeRequest {
   return { mode: mode as TakeMode, items }
 }
 
+/** Validates the cost of a take. Whether it exceeds the quota's burst is checked later. */
+export const checkCost = (value: unknown, field = 'cost'): number => TAKE_ITEM.cost.check(value, field)
+
 /** Validates one item of a take. Pass null for an absent `key` or `plan`. */
 export function takeItem(quota: unknown, cost: unknown, key: unknown, plan: unknown = null): TakeItem {
-  const item = {
-    quota: checkName(quota, 'quota'),
-    cost: checkCost(cost),
-    key: key === null ? null : checkQuotaKey(key),
+  const item: { -readonly [Name in keyof TakeItem]: TakeItem[Name] } = {
+    quota: TAKE_ITEM.quota.check(quota, 'quota'),
+    cost: TAKE_ITEM.cost.check(cost, 'cost'),
+    key: TAKE_ITEM.key.check(key, 'key'),
   }
-  return plan === null ? item : { ...item, plan: checkName(plan, 'plan') }
+  if (plan !== null) item.plan = TAKE_ITEM.plan.check(plan, 'plan')
+  return item
 }

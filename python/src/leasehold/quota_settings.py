@@ -43,11 +43,11 @@ class QuotaSettings(Plan, total=False):
     initial: int | None
 
 
+# Settings that are sent as they are given, and their names in the HTTP API.
 _PLAIN_FIELDS = {
-    "per_key": "perKey",
-    "when_unavailable": "whenUnavailable",
-    "guaranteed_percent": "guaranteedPercent",
-    **{name: name for name in ("shadow", "parent", "weight", "borrow", "initial")},
+    name: re.sub(r"_(.)", lambda letter: letter[1].upper(), name)
+    for name in QuotaSettings.__annotations__
+    if name not in (*Plan.__annotations__, "time_zone", "plans", "keys")
 }
 _RATE = re.compile(r"(\d{1,20})/([^:]{1,64})(?::(\d{1,20}))?", re.ASCII)
 _UNIT_WORD = re.compile(r"(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])")

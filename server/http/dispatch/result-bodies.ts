@@ -116,9 +116,7 @@ function setBody<Spec extends object>(fields: Fields, name: string, spec: Spec) 
 
 /** A stored spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
 export function specBody(spec: QuotaSpec) {
-  const { bandwidths, allowances, timeZone, plans } = shownSpec(spec)
-  const { parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
-  const limits = { bandwidths, ...(allowances && { allowances }), ...(timeZone !== undefined && { timeZone }) }
-  const body = { ...limits, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
+  const { bandwidths, allowances, timeZone, plans, ...rest } = shownSpec(spec)
+  const body = { bandwidths, ...(allowances && { allowances }), ...(timeZone !== undefined && { timeZone }), ...rest }
   return Object.keys(plans).length > 0 ? { ...body, plans } : body
 }

@@ -7,17 +7,27 @@ type Declared = Readonly<Record<string, ReplyField>>
 type SchemaOf<F> = F extends ReplyField<infer T> ? TUnsafe<T extends number ? number : T> : never
 type MayOmit = { readonly optional: unknown } | { readonly default: unknown }
 type RequestSchemas<F> = { [K in keyof F]: F[K] extends MayOmit ? TOptional<SchemaOf<F[K]>> : SchemaOf<F[K]> }
+type StoredSchemas<V> = {
+  [K in keyof V]-?: undefined extends V[K] ? TOptional<TUnsafe<Required<V>[K]>> : TUnsafe<V[K]>
+}
 
 export const schemaOf = <F extends ReplyField>(field: F) => field.schema as unknown as SchemaOf<F>
 
+const withDefault = ({ schema, default: value }: Field) =>
+  value === undefined || value === null ? schema : { ...schema, default: value }
+
+const mapFields = (fields: Readonly<Record<string, Field>>, propertyOf: (field: Field) => object) =>
+  Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, propertyOf(field)])) as never
+
 /** The properties of a request's body or query. Those that are optional or have a default may be omitted. */
-export function requestProperties<F extends Readonly<Record<string, Field>>>(fields: F): RequestSchemas<F> {
-  const propertyOf = ({ schema, optional, default: value }: Field) =>
-    optional === undefined && value === undefined
-      ? schema
-      : Type.Optional({ ...schema, ...(value !== undefined && value !== null && { default: value }) })
-  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, propertyOf(field)])) as never
-}
+export const requestProperties = <F extends Readonly<Record<string, Field>>>(fields: F): RequestSchemas<F> =>
+  mapFields(fields, (field) =>
+    field.optional === undefined && field.default === undefined ? field.schema : Type.Optional(withDefault(field)),
+  )
+
+/** The properties of stored values, of which only the optional ones can be absent. */
+export const storedProperties = <Values>(fields: Readonly<Record<keyof Values, Field>>): StoredSchemas<Values> =>
+  mapFields(fields, (field) => (field.optional === undefined ? withDefault(field) : Type.Optional(field.schema)))
 
 /** The properties of a response, which has all of them. */
 export const responseProperties = <F extends Declared>(fields: F): { [K in keyof F]: SchemaOf<F[K]> } =>

@@ -1,5 +1,16 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
-import { ANCHOR_MAX, KEY_USAGE, LIMITS, OPERATIONS, PERIODS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
+import {
+  ANCHOR_MAX,
+  KEY,
+  KEY_USAGE,
+  LIMITS,
+  OPERATIONS,
+  PERIODS,
+  QUOTA_SETTINGS,
+  type QuotaSettings,
+  TAKE_ITEM,
+  TAKEN,
+} from '@leasehold/protocol'
 import type { TSchema } from 'typebox'
 import * as Type from 'typebox'
 import {
@@ -16,7 +27,7 @@ import {
   Nullable,
   Replayed,
 } from './common.js'
-import { omit, requestProperties, responseProperties } from './declared.js'
+import { omit, requestProperties, responseProperties, schemaOf, storedProperties } from './declared.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
@@ -39,28 +50,7 @@ const allowance = {
 }
 
 const spec = {
-  parent: Nullable(Type.String({ description: 'A quota that every take from this one also takes from' })),
-  weight: IntegerField(
-    1,
-    LIMITS.quotaWeightMax,
-    QUOTA_DEFAULTS.weight,
-    'Relative share of the parent under contention',
-  ),
-  guaranteedPercent: IntegerField(0, 100, 0, "Percentage of the parent's tokens that goes to this quota first"),
-  borrow: Flag(QUOTA_DEFAULTS.borrow, 'Whether it may use more of the parent than guaranteedPercent'),
-  initial: Nullable(
-    Type.Integer({
-      minimum: 0,
-      maximum: LIMITS.quotaTokensMax,
-      description: 'Tokens that a new bucket starts with; null means full',
-    }),
-  ),
-  perKey: Flag(QUOTA_DEFAULTS.perKey, 'Keep a separate bucket for each rate-limit key'),
-  shadow: Flag(QUOTA_DEFAULTS.shadow, 'Count requests but never deny them'),
-  whenUnavailable: Type.Union([Type.Literal('deny'), Type.Literal('allow')], {
-    default: 'deny',
-    description: 'What to do with a take that cannot be decided because there is no leader',
-  }),
+  ...storedProperties<QuotaSettings>(QUOTA_SETTINGS),
   keys: Type.Array(Type.Unsafe<[key: string, quota: string]>(Type.Array(Type.String(), { minItems: 2, maxItems: 2 })), {
     maxItems: LIMITS.quotaKeysMax,
     description: 'Per-key quotas only: [key, quota] pairs. Each listed key takes from that quota instead',
@@ -152,30 +142,21 @@ export const QuotaListQuery = Exact({
 export const QuotaPage = Type.Object({ quotas: Type.Array(Quota), next: Next, ...coverage })
 export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
-const Cost = IntegerField(1, LIMITS.quotaTokensMax, 1, 'Tokens to take')
-const KEY_DESCRIPTION = `Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`
-const KeyName = Type.String({ description: KEY_DESCRIPTION })
-const Key = Nullable(Type.String({ description: `${KEY_DESCRIPTION}; required by per-key quotas, rejected by others` }))
-
-const Plan = Type.String({ description: "One of the quota's plans, which sets the limit for the key" })
+const KeyName = schemaOf(KEY)
+const Plan = schemaOf(TAKE_ITEM.plan)
 
 export const TakeBody = Exact({
-  cost: Type.Optional(Cost),
-  key: Type.Optional(Key),
-  plan: Type.Optional(Plan),
+  ...requestProperties(omit(TAKE_ITEM, 'quota')),
   upTo: Type.Optional(Flag(false, 'Take as many tokens as are available, up to cost')),
   peek: Type.Optional(Flag(false, 'Report what a take would return, without taking anything')),
   waitMs: Type.Optional(IntegerField(0, LIMITS.waitMsMax, 0, 'How long to wait in the queue for the tokens')),
 })
 export const TakeManyBody = Exact({
-  items: Type.Array(
-    Exact({ quota: Name, cost: Type.Optional(Cost), key: Type.Optional(Key), plan: Type.Optional(Plan) }),
-    {
-      minItems: 1,
-      maxItems: LIMITS.takeItemsMax,
-      description: 'Tokens are taken from all of these quotas or from none',
-    },
-  ),
+  items: Type.Array(Exact(requestProperties(TAKE_ITEM)), {
+    minItems: 1,
+    maxItems: LIMITS.takeItemsMax,
+    description: 'Tokens are taken from all of these quotas or from none',
+  }),
 })
 const TakenAtMs = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))

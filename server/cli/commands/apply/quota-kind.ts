@@ -17,7 +17,7 @@ import {
 import type { YamlNode } from '../../io/yaml-file.js'
 import { specToSend } from '../quota/allowances.js'
 import { allowanceText, quotaPath, rateText } from '../quota/format.js'
-import { buildSpec, specChecks, specFlags, specOf } from '../quota/spec.js'
+import { buildSpec, flagValuesOf, specChecks, specFlags, specOf } from '../quota/spec.js'
 import type { FieldReader } from './field-reader.js'
 import { type Fields, type Kind, sortedFields, type Value } from './kind.js'
 
@@ -26,6 +26,7 @@ const FIELDS = [...Object.keys(FLAGS), 'allowance', 'keys', 'plans']
 /** The names of the HTTP API are accepted too. */
 const PLAN_ALIASES = { allowances: 'allowance' }
 const ALIASES = { ...PLAN_ALIASES, timeZone: 'time-zone' }
+const QUOTA_NAME = { type: 'string', format: 'name', help: '' } as const
 const ALLOWANCE_FIELDS = {
   tokens: { type: 'integer', max: LIMITS.allowanceTokensMax, help: '' },
   per: { type: 'string', choices: PERIODS, help: '' },
@@ -37,7 +38,7 @@ function read(node: YamlNode, reader: FieldReader): QuotaSpec | undefined {
   const allowance = readAllowances(reader.field('allowance'), 'allowance', reader)
   const key = [...reader.map(reader.field('keys'), 'keys')].map(([name, { at, value }]) => {
     reader.attempt(at, () => checkQuotaKey(name, 'a key'))
-    return `${name}=${reader.value(value, `keys.${name}`, FLAGS.parent)}`
+    return `${name}=${reader.value(value, `keys.${name}`, QUOTA_NAME)}`
   })
   const [plan, planAllowance]: [string[], string[]] = [[], []]
   for (const [name, { at, value }] of reader.map(reader.field('plans'), 'plans')) {
@@ -81,7 +82,7 @@ function readAllowances(node: YamlNode | undefined, label: string, reader: Field
   })
 }
 
-const withValues = (fields: readonly [string, Value | null][]): Fields =>
+const withValues = (fields: readonly (readonly [string, Value | null])[]): Fields =>
   new Map(fields.filter((field): field is [string, Value] => field[1] !== null))
 
 const oneOrList = (texts: readonly string[]): Value | null => (texts.length > 1 ? texts : (texts[0] ?? null))
@@ -100,14 +101,7 @@ function fieldsOf(spec: QuotaSpec): Fields {
   return withValues([
     ...limitFields(spec),
     ['time-zone', spec.timeZone ?? DEFAULT_TIME_ZONE],
-    ['parent', spec.parent],
-    ['weight', spec.weight],
-    ['guaranteed', spec.guaranteedPercent],
-    ['no-borrow', !spec.borrow],
-    ['initial', spec.initial],
-    ['per-key', spec.perKey],
-    ['shadow', spec.shadow],
-    ['when-unavailable', spec.whenUnavailable],
+    ...flagValuesOf(spec),
     ['keys', sortedFields(spec.keys)],
     ['plans', sortedFields(Object.entries(spec.plans).map(([name, plan]) => [name, planValue(plan)]))],
   ])

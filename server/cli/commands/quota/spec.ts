@@ -6,15 +6,64 @@ import {
   DEFAULT_TIME_ZONE,
   LIMITS,
   parseAllowance,
-  QUOTA_DEFAULTS,
+  QUOTA_FIELD_NAMES,
+  QUOTA_SETTING_NAMES,
+  QUOTA_SETTINGS,
   type QuotaPlan,
+  type QuotaSetting,
+  type QuotaSettings,
   type QuotaSpec,
-  type WhenUnavailable,
   withoutAllowanceDefaults,
 } from '@leasehold/protocol'
 import type { FlagChecks } from '../../api/problem.js'
-import type { Settings } from '../../framework/command.js'
+import type { Flag, Flags, Setting, Settings } from '../../framework/command.js'
 import { parseKeyOverride, parsePlan, parsePlanAllowance, parseRate } from '../../framework/value-parsers.js'
+
+/** What a flag needs of a setting's JSON Schema. A nullable setting and a choice have `anyOf`. */
+interface Schema {
+  readonly type: Flag['type']
+  readonly minimum?: number
+  readonly maximum?: number
+  readonly const?: string
+  readonly anyOf?: readonly Schema[]
+}
+
+function flagOf({ schema, default: value, flag: { name, ...shown } }: QuotaSetting): readonly [string, Flag] {
+  const options = (schema.anyOf ?? [schema]) as readonly Schema[]
+  const { type, minimum, maximum } = options[0]!
+  const choices = options.flatMap((option) => option.const ?? [])
+  const flag = {
+    type,
+    ...(minimum !== undefined && { min: minimum }),
+    ...(maximum !== undefined && { max: maximum }),
+    ...(choices.length > 0 && { choices }),
+    ...((typeof value === 'number' || typeof value === 'string') && { default: value }),
+    ...shown,
+  }
+  return [name, flag]
+}
+
+/** Converts a setting's value to that of its flag, and back. */
+const negateIfNeeded = <T>(setting: QuotaSetting, value: T) => (setting.default === true ? !value : value)
+
+/** The settings of a spec, by the names of their flags. */
+export const flagValuesOf = (spec: QuotaSpec) =>
+  QUOTA_SETTING_NAMES.map(
+    (name) => [QUOTA_SETTINGS[name].flag.name, negateIfNeeded(QUOTA_SETTINGS[name], spec[name] ?? null)] as const,
+  )
+
+/** Omits an optional setting whose flag is not given, because older members reject the field. */
+function settingsOf(flags: Readonly<Record<string, Setting>>): QuotaSettings {
+  const entries = Object.entries<QuotaSetting>(QUOTA_SETTINGS).flatMap(([name, setting]) => {
+    const value = negateIfNeeded(setting, flags[setting.flag.name]) ?? setting.default
+    return setting.optional && (value === undefined || value === false) ? [] : [[name, value]]
+  })
+  return Object.fromEntries(entries)
+}
+
+const SETTING_FLAGS = Object.values<QuotaSetting>(QUOTA_SETTINGS).map(flagOf)
+/** The help lists the flags that need --per-key right after it. */
+const AFTER_PER_KEY = QUOTA_SETTING_NAMES.indexOf('perKey') + 1
 
 export const specFlags = {
   rate: {
@@ -30,35 +79,7 @@ export const specFlags = {
     max: LIMITS.quotaTokensMax,
     help: "bucket size for any --rate or --plan without :BURST (default: that rate's token count)",
   },
-  parent: {
-    type: 'string',
-    format: 'name',
-    value: 'QUOTA',
-    help: 'parent quota; every take is also charged to the parent',
-  },
-  weight: {
-    type: 'integer',
-    min: 1,
-    max: LIMITS.quotaWeightMax,
-    default: 1,
-    help: "share of the parent's tokens relative to sibling quotas, when tokens are scarce",
-  },
-  guaranteed: {
-    type: 'integer',
-    min: 0,
-    max: 100,
-    value: 'PERCENT',
-    default: 0,
-    help: "percentage of the parent's tokens that this quota gets first",
-  },
-  'no-borrow': { type: 'boolean', help: 'never use more of the parent than --guaranteed' },
-  initial: {
-    type: 'integer',
-    min: 0,
-    max: LIMITS.quotaTokensMax,
-    help: 'tokens in the bucket when the quota is created (default: full)',
-  },
-  'per-key': { type: 'boolean', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
+  ...(Object.fromEntries(SETTING_FLAGS.slice(0, AFTER_PER_KEY)) as Flags),
   allowance: {
     type: 'string',
     many: true,
@@ -93,14 +114,7 @@ export const specFlags = {
     value: 'NAME=ALLOWANCE',
     help: "give a plan an allowance; a plan replaces both the quota's rates and its allowances; may be repeated",
   },
-  shadow: { type: 'boolean', help: 'count usage, but never deny a take' },
-  'when-unavailable': {
-    type: 'string',
-    choices: ['deny', 'allow'],
-    value: 'ANSWER',
-    default: 'deny',
-    help: 'what to do with a take if the cluster cannot decide it',
-  },
+  ...(Object.fromEntries(SETTING_FLAGS.slice(AFTER_PER_KEY)) as Flags),
 } as const
 
 /** The result is not checked. Like a stored spec, it omits empty allowances and the default time zone. */
@@ -118,14 +132,7 @@ export function buildSpec(settings: Settings<typeof specFlags>): QuotaSpec {
     bandwidths,
     allowances: settings.allowance.map((text) => parseAllowance(text, 'allowance')),
     timeZone: settings['time-zone'],
-    parent: settings.parent ?? null,
-    weight: settings.weight,
-    guaranteedPercent: settings.guaranteed,
-    borrow: !settings['no-borrow'],
-    initial: settings.initial ?? null,
-    perKey: settings['per-key'],
-    shadow: settings.shadow,
-    whenUnavailable: settings['when-unavailable'] as WhenUnavailable,
+    ...settingsOf(settings),
     keys: settings.key.map(parseKeyOverride),
     plans: Object.fromEntries(plans),
   })
@@ -163,7 +170,6 @@ export function specChecks(spec: QuotaSpec): FlagChecks {
 
 /** Extracts the spec from a response, which may come from an older version. */
 export function specOf(body: unknown): QuotaSpec {
-  const fields = ['bandwidths', 'allowances', 'timeZone', ...Object.keys(QUOTA_DEFAULTS)]
-  const entries = fields.map((field) => [field, (body as Record<string, unknown>)[field]])
+  const entries = QUOTA_FIELD_NAMES.map((field) => [field, (body as Record<string, unknown>)[field]])
   return withoutAllowanceDefaults(checkQuotaSpec(Object.fromEntries(entries)))
 }
