@@ -121,5 +121,8 @@ export const ACKNOWLEDGE_FORMAT = 6
 /** Lets a server move to etcd as the same cluster. Older versions know neither its marks nor when to join it. */
 export const ETCD_IMPORT_FORMAT = 6
 
+/** Lets a member take back the usage of a take whose shared tokens expired while it was being committed. */
+export const USAGE_REVERSAL_FORMAT = 6
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -1,6 +1,6 @@
 /** Operations on the allowances of per-key quotas. Takes and settles reach them through `take` and `keyChange`. */
 import { listOf, type ReplyOf, reply, value } from '../codec/reply.js'
-import { ALLOWANCE_FORMAT } from '../formats.js'
+import { ALLOWANCE_FORMAT, USAGE_REVERSAL_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { invalidValue } from '../protocol-error.js'
 import { ANCHOR_MAX, checkPeriod, PERIODS, type Period } from '../quota/allowance.js'
@@ -58,6 +58,11 @@ export type UsageOutcome = ReplyOf<typeof USAGE_OUTCOME>
 /** Two digests of a request's ID and parameters. `id` is 0 if the request has no ID. */
 const FINGERPRINT = { id: natural('53 bits'), check: natural('30 more bits') }
 
+const USAGE_ITEMS = internal<readonly UsageItem[]>({
+  write: (items) => items.reduce<unknown[]>((out, item) => writeUsageItem(item, out), [items.length]),
+  read: (reader) => reader.list(() => readUsageItem(reader)),
+})
+
 /** Members log these for requests that they have authorized. */
 const LOGGED = {
   format: ALLOWANCE_FORMAT,
@@ -81,11 +86,18 @@ export const ALLOWANCE_OPS = {
       ...FINGERPRINT,
       attempt: natural('Counts from 1'),
       upTo: flag('Take as much of the cost as is left'),
-      items: internal<readonly UsageItem[]>({
-        write: (items) => items.reduce<unknown[]>((out, item) => writeUsageItem(item, out), [items.length]),
-        read: (reader) => reader.list(() => readUsageItem(reader)),
-      }),
+      items: USAGE_ITEMS,
     },
+  }),
+  /**
+   * Takes back what a `usageTake` with these fields charged, and forgets its fingerprint. If that take has been replayed
+   * to another attempt, its usage stands, and the reply is a replay too.
+   */
+  usageReverse: command({
+    ...LOGGED,
+    number: 49,
+    format: USAGE_REVERSAL_FORMAT,
+    fields: { ...FINGERPRINT, attempt: natural('Counts from 1'), items: USAGE_ITEMS },
   }),
   /** Settles a cost, resets the current windows, or grants extra tokens for them. */
   usageAdjust: command({

@@ -50,6 +50,7 @@ export const OP = {
   quotaUsage: 46,
   acknowledge: 47,
   keepRecord: 48,
+  usageReverse: 49,
 } as const
 
 /** Operations that only members append to the log. */
@@ -95,6 +96,7 @@ export const CHANGES: ReadonlySet<number> = new Set([
   OP.keyAnchorSet,
   OP.acknowledge,
   OP.keepRecord,
+  OP.usageReverse,
 ])
 
 export const WORK_CLASSES = {
@@ -145,6 +147,7 @@ export const WORK_CLASSES = {
   [OP.quotaUsage]: 6,
   [OP.acknowledge]: 2,
   [OP.keepRecord]: 2,
+  [OP.usageReverse]: 4,
 } as const
 
 // biome-ignore format: one line for each function
@@ -296,6 +299,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'op principal change': {
     toArray: (o) => [o.op, o.principal, o.change],
     toObject: (v) => ({ op: v[0], principal: v[1], change: v[2] }),
+  },
+  'op principal id check attempt items': {
+    toArray: (o) => [o.op, o.principal, o.id, o.check, o.attempt, o.items],
+    toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], check: v[3], attempt: v[4], items: v[5] }),
   },
   'op principal id check attempt upTo items': {
     toArray: (o) => [o.op, o.principal, o.id, o.check, o.attempt, o.upTo, o.items],

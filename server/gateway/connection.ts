@@ -7,8 +7,15 @@
  */
 import { randomUUID } from 'node:crypto'
 import type { ServerResponse } from 'node:http'
-import { CRITICALITY, ERRORS, OK, OP, periodsOf, TAKE, TAKEN } from '@leasehold/protocol'
-import { type AuthContext, type Intake, type ReplySink, RequestDispatcher } from '../intake/index.js'
+import { CRITICALITY, ERRORS, OP, periodsOf, TAKE } from '@leasehold/protocol'
+import {
+  type Admission,
+  type AuthContext,
+  type Denial,
+  type Intake,
+  type ReplySink,
+  RequestDispatcher,
+} from '../intake/index.js'
 import type { Outcomes } from './outcomes.js'
 import type { Rule } from './rule.js'
 
@@ -23,8 +30,6 @@ interface Check {
   cancelTimer: (() => void) | null
 }
 
-/** After these, the next of a check's keys may still have tokens, or room for its usage. */
-const NEXT_KEY_CODES: readonly number[] = [ERRORS.QUOTA_EXCEEDED.wire, ERRORS.LIMIT_REACHED.wire]
 const IGNORE_REPLY = { reply() {}, flush() {} }
 
 export class GatewayConnection implements ReplySink {
@@ -67,13 +72,22 @@ export class GatewayConnection implements ReplySink {
     check.cancelTimer = clock.after(timeoutMs, () => clock.soon(() => this.#timeOut(id)))
   }
 
+  decided(id: number, decision: Admission | Denial): void {
+    const check = this.#remove(id)
+    if (check === undefined)
+      this.#answerAbandoned(id, decision.outcome === 'admitted' ? decision.reply.takenAtMs : undefined)
+    else if (check.keys.length > 1 && decision.outcome === 'denied') this.#tryNextKey(check)
+    else this.#outcomes.decided(check.response, check.rule, decision)
+  }
+
+  /** Receives the checks that failed. After LIMIT_REACHED, the next key may still have room for its usage. */
   answer(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
     const check = this.#remove(id)
-    if (check === undefined) this.#answerAbandoned(id, code === OK ? TAKEN.decode(fields).takenAtMs : undefined)
+    if (check === undefined) this.#answerAbandoned(id, undefined)
     else if (code === ERRORS.OVERLOADED.wire && this.#missedDeadline(check))
       this.#outcomes.undecided(check.response, check.rule)
-    else if (check.keys.length > 1 && NEXT_KEY_CODES.includes(code)) this.#tryNextKey(check)
-    else this.#outcomes.reply(check.response, check.rule, code, fields)
+    else if (check.keys.length > 1 && code === ERRORS.LIMIT_REACHED.wire) this.#tryNextKey(check)
+    else this.#outcomes.failed(check.response, check.rule, code, fields)
   }
 
   flush(): void {}

@@ -1,17 +1,7 @@
 /** Turns the result of a check into its response: decides when to fail open, and logs what an operator must see. */
 import type { ServerResponse } from 'node:http'
-import {
-  ERRORS,
-  type ErrorCode,
-  EXCEEDED,
-  errorOfWire,
-  FAILURE,
-  OK,
-  retryAfter,
-  TAKEN,
-  type Taken,
-} from '@leasehold/protocol'
-import type { Intake } from '../intake/index.js'
+import { ERRORS, type ErrorCode, errorOfWire, FAILURE, retryAfter, type Taken } from '@leasehold/protocol'
+import type { Admission, Denial, Intake } from '../intake/index.js'
 import { sendAdmitted, sendDenied, sendNoRoom, sendProblem, sendRejection } from './responses.js'
 import type { Rule } from './rule.js'
 
@@ -25,18 +15,17 @@ export class Outcomes {
     this.#intake = intake
   }
 
-  /** Responds with the reply to a take. */
-  reply(response: ServerResponse, rule: Rule, wire: number, fields: readonly unknown[]): void {
-    if (wire === OK) {
-      const taken = TAKEN.decode(fields)
-      if (taken.how === 'unavailable') this.undecided(response, rule)
-      else if (this.#admitted.push([response, rule.quota, taken]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
-      return
-    }
+  decided(response: ServerResponse, rule: Rule, { outcome, reply }: Admission | Denial): void {
+    if (outcome === 'denied') sendDenied(response, rule.quota, reply)
+    else if (reply.how === 'unavailable') this.undecided(response, rule)
+    else if (this.#admitted.push([response, rule.quota, reply]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
+  }
+
+  /** Responds to a check whose take failed with this error. */
+  failed(response: ServerResponse, rule: Rule, wire: number, fields: readonly unknown[]): void {
     const code = errorOfWire(wire)
     const { detail, cost: costAboveLimit } = FAILURE.decode(fields)
-    if (code === 'QUOTA_EXCEEDED') sendDenied(response, rule.quota, EXCEEDED.decode(fields))
-    else if (code === 'NO_QUORUM' || code === 'OUTCOME_UNKNOWN') this.undecided(response, rule)
+    if (code === 'NO_QUORUM' || code === 'OUTCOME_UNKNOWN') this.undecided(response, rule)
     // The key's plan can never admit this cost, so there is no Retry-After.
     else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
     // Overload never fails open, or a flood could lift the limit.

@@ -2,12 +2,15 @@
 export {
   type ActivityQuery,
   type ActivityReport,
+  type Admission,
+  type Denial,
   NO_TAKES,
   QUOTA_LIMITS,
   SERIES_KINDS,
   type SeriesKind,
   sumRows,
   type TakeCounts,
+  wireCodeOf,
 } from '../quota/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'

@@ -4,7 +4,6 @@
  */
 import {
   type ClientCommand,
-  EXCEEDED,
   type KeyChange,
   missingQuotaRight,
   OP,
@@ -13,10 +12,10 @@ import {
   ProtocolError,
   RIGHTS_FORMAT,
   TAKE,
-  TAKEN,
   type TakeRequest,
   type Verb,
 } from '@leasehold/protocol'
+import type { Admission, Denial } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
 import type { AuthContext } from './auth-context.js'
 
@@ -52,39 +51,29 @@ export function authorizeTake(auth: AuthContext, { mode, items, denied }: TakeRe
 }
 
 /**
- * A key may be mapped to another quota. If the caller may not read that one, the denial names the requested quota, and
- * omits `limits`.
+ * A key may be mapped to another quota. If the caller may not read that one, a decision omits `limits`, and a denial
+ * names the requested quota.
  */
-export function redactDenial(
+export function redact(
   auth: AuthContext,
   { items }: TakeRequest,
-  fields: readonly unknown[],
-  state: Replica['state'],
-): readonly unknown[] {
-  const { detail, retryAfterMs, remaining, limit, resetMs, quota: usedUp, windowMs } = EXCEEDED.decode(fields)
-  if (usedUp === undefined || auth.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
-    return fields
-  const mapped = items.find(({ quota, key }) =>
-    state.quota(quota)?.spec.keys.some((pair) => pair[0] === key && pair[1] === usedUp),
-  )
-  const { quota } = mapped ?? items[0]!
-  const shown = detail.replace(usedUp, quota)
-  return EXCEEDED.encode({ detail: shown, retryAfterMs, remaining, limit, resetMs, quota, windowMs })
-}
-
-/** Likewise omits the `limits` of an admission, which are those of its first item. */
-export function redactAdmission(
-  auth: AuthContext,
-  { items }: TakeRequest,
-  fields: readonly unknown[],
+  decision: Admission | Denial,
   replica: Replica,
-): readonly unknown[] {
-  // `limits` is the only array, and most admissions have none.
-  if (!fields.some(Array.isArray)) return fields
-  const { quota, key } = items[0]!
-  const mapped = replica.state.quota(quota)?.spec.keys.find((pair) => pair[0] === key)?.[1]
-  if (mapped === undefined || auth.may('quota:read', mapped)) return fields
-  return TAKEN.encode({ ...TAKEN.decode(fields), limits: undefined })
+): Admission | Denial {
+  if (decision.outcome === 'admitted') {
+    if (decision.reply.limits === undefined) return decision
+    // They are those of the first item.
+    const { quota, key } = items[0]!
+    const mapped = replica.state.quota(quota)?.spec.keys.find((pair) => pair[0] === key)?.[1]
+    if (mapped === undefined || auth.may('quota:read', mapped)) return decision
+    return { ...decision, reply: { ...decision.reply, limits: undefined } }
+  }
+  const { detail, retryAfterMs, remaining, limit, resetMs, quota: usedUp, windowMs } = decision.reply
+  if (usedUp === undefined || items.some(({ quota }) => quota === usedUp) || auth.may('quota:read', usedUp))
+    return decision
+  const { quota } = decision.item
+  const reply = { detail: detail.replace(usedUp, quota), retryAfterMs, remaining, limit, resetMs, quota, windowMs }
+  return { ...decision, reply }
 }
 
 /** A caller that may take tokens may also settle them. Resetting a key requires `quota:set`. */

@@ -11,7 +11,6 @@ import {
   type DrawRequest,
   ERRORS,
   type ErrorCode,
-  EXCEEDED,
   errorOfWire,
   FAILURE,
   isChange,
@@ -36,7 +35,16 @@ import {
   withoutAllowanceDefaults,
 } from '@leasehold/protocol'
 import type { RejectionCause } from '../ports/index.js'
-import { type ClientSession, checkKnownTimeZone } from '../quota/index.js'
+import {
+  type Admission,
+  type ClientSession,
+  checkKnownTimeZone,
+  type Decision,
+  type Denial,
+  encodeDecision,
+  type TakeRecipient,
+  wireCodeOf,
+} from '../quota/index.js'
 import { DISK_LOW, ETCD_LOW, type Recipient } from '../replica/index.js'
 import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
@@ -47,8 +55,7 @@ import {
   authorizeKeyChange,
   authorizeOp,
   authorizeTake,
-  redactAdmission,
-  redactDenial,
+  redact,
   withCallerGroups,
 } from './permissions.js'
 import { type Read, type ReadQuery, serveReads } from './reads.js'
@@ -59,6 +66,8 @@ import { type Entry, type Header, isPaged, isVital, RequestTable, ticketOf } fro
 export interface ReplySink {
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void
   flush(): void
+  /** Receives a take that was admitted or denied. Without it, `answer` receives the reply of a session. */
+  decided?(id: number, decision: Admission | Denial): void
   /** Sends a message that answers no request, after the replies so far. Only sessions have it. */
   notify?(push: Push): void
 }
@@ -80,7 +89,7 @@ interface DispatcherOptions {
   readonly revision?: number
 }
 
-export class RequestDispatcher implements Recipient, ClientSession {
+export class RequestDispatcher implements Recipient, TakeRecipient, ClientSession {
   readonly #intake: Intake
   readonly #sender: Sender
   readonly #auth: AuthContext
@@ -184,21 +193,36 @@ export class RequestDispatcher implements Recipient, ClientSession {
       this.#sink.answer(entry.id, entry.attempt, code, fields)
       return
     }
-    const { id, attempt, take } = entry
+    const { id, attempt } = entry
     this.#countFinished(entry, code, fields)
-    if (take !== null) this.#intake.quotas.activity.countReply(take, code, fields, this.#nowMs)
     if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
     this.#table.release(entry)
-    this.#sink.answer(id, attempt, code, take === null ? fields : this.#shownTake(take, code, fields))
+    this.#sink.answer(id, attempt, code, fields)
   }
 
-  #shownTake(take: TakeRequest, code: number, fields: readonly unknown[]): readonly unknown[] {
-    if (code === OK) return redactAdmission(this.#auth, take, fields, this.#intake.replica)
-    if (code !== ERRORS.QUOTA_EXCEEDED.wire) return fields
-    const shown = redactDenial(this.#auth, take, fields, this.#intake.replica.state)
-    return this.#revision >= ALLOWANCES_REVISION
-      ? shown
-      : EXCEEDED.encode({ ...EXCEEDED.decode(shown), limits: undefined })
+  decide(ticket: number, _attempt: number, decision: Decision): void {
+    const entry = this.#table.find(ticket)
+    if (this.#closed || entry === undefined) return
+    if (decision.outcome === 'failed') {
+      this.reply(ticket, entry.attempt, wireCodeOf(decision), FAILURE.encode(decision.reply))
+      return
+    }
+    if (this.#nowMs === 0) this.#nowMs = this.#intake.clock.monotonicMs()
+    this.#needsFlush = true
+    const { id, attempt } = entry
+    const take = entry.take!
+    this.#countFinished(entry, wireCodeOf(decision), NO_FIELDS)
+    this.#intake.quotas.activity.countDecision(take, decision, this.#nowMs)
+    this.#table.release(entry)
+    const shown = redact(this.#auth, take, decision, this.#intake.replica)
+    if (this.#sink.decided !== undefined) this.#sink.decided(id, shown)
+    else {
+      const omitsLimits = shown.outcome === 'denied' && this.#revision < ALLOWANCES_REVISION
+      const { code, fields } = encodeDecision(
+        omitsLimits ? { ...shown, reply: { ...shown.reply, limits: undefined } } : shown,
+      )
+      this.#sink.answer(id, attempt, code, fields)
+    }
   }
 
   flush(): void {
@@ -308,7 +332,10 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
-  #takeOf({ take, waitMs, ageMs, abandoned, retriesWithinMs, denied }: Message<'take'>, { id }: Header): TakeRequest {
+  #takeOf(
+    { take, waitMs, ageMs, abandoned, retriesWithinMs, denied, behind }: Message<'take'>,
+    { id }: Header,
+  ): TakeRequest {
     if (this.#sink.notify === undefined) return take
     const { mode, items } = take
     this.#sessionKey ||= `${this.#sender.principal} ${this.#sender.scope}`
@@ -320,6 +347,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
       abandoned,
       retriesWithinMs,
       denied,
+      behind,
       idempotencyKey: this.#sessionKey,
       requestId: id,
       countsAttempts: true,
@@ -356,7 +384,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     const cancel = (): void => {
       const take = this.#table.findQueued(takeKey(id))?.take
       if (timedOut && take)
-        this.#intake.quotas.activity.countDenial(take.items, false, this.#intake.clock.monotonicMs())
+        this.#intake.quotas.activity.countDenial(take.items[0]!, false, this.#intake.clock.monotonicMs())
       this.#table.dequeue(takeKey(id))
       this.reply(ticket, header.attempt, OK, [])
     }
@@ -481,6 +509,8 @@ function waiterKey(command: ClientCommand): number | string | null {
   if (command.op === OP.cancelWait) return command.key
   return command.op === OP.acquire && mayWait(command) ? (command.request?.key ?? null) : null
 }
+
+const NO_FIELDS: readonly unknown[] = []
 
 const takeKey = (id: number): string => `take ${id}`
 

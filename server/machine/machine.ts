@@ -41,7 +41,7 @@ import { accessChange } from './commands/access.js'
 import { acknowledge, keepRecord } from './commands/acknowledge.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
-import { keyAnchorSet, usageAdjust, usageOf, usageTake } from './commands/allowances.js'
+import { keyAnchorSet, usageAdjust, usageOf, usageReverse, usageTake } from './commands/allowances.js'
 import { type BackupView, recordBackup } from './commands/backup.js'
 import { cancelWait } from './commands/cancel.js'
 import {
@@ -527,6 +527,8 @@ function execute(state: State, command: Command): Reply {
       return keyAnchorSet(state, command)
     case OP.usageTake:
       return usageTake(state, command)
+    case OP.usageReverse:
+      return usageReverse(state, command)
     case OP.usageAdjust:
       return usageAdjust(state, command)
     case OP.quotaPause:

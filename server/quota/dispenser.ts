@@ -2,15 +2,24 @@
  * Serves requests from the tokens that this member holds, for both shared and per-key quotas. It must never hand out a
  * token twice, or one whose allotment has expired.
  */
-import { DRAWN, OK, type QuotaView, share } from '@leasehold/protocol'
-import { markDenied } from './activity/denied-item.js'
+import { DRAWN, OK, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from './limits.js'
-import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
+import {
+  AWAITING,
+  awaitedFor,
+  type DrawTokens,
+  type Need,
+  type PendingTokenRequests,
+  type TakeTokens,
+  type TokenRequest,
+} from './pending-requests.js'
 import type { RateStates } from './rate-states.js'
-import { LEADER_UNAVAILABLE, type QuotaReplies, type RateReport, reportOf, TOO_MANY_ALLOTMENTS } from './replies.js'
-import type { Account } from './shared/account.js'
+import { LEADER_UNAVAILABLE, type QuotaReplies, type Rejection, TOO_MANY_ALLOTMENTS } from './replies.js'
+import { Account } from './shared/account.js'
 import { ClientAllotments } from './shared/client-allotments.js'
-import type { TokenBalance } from './shared/token-balance.js'
+import { ClientWaits } from './shared/client-waits.js'
+import type { Hold, TokenBalance } from './shared/token-balance.js'
+import { type Bucket, bucketOf, CHANGED } from './take/rate-request.js'
 import type { QuotaValidator } from './validation.js'
 
 /** When a queued client should retry and poll; see DRAWN. */
@@ -24,13 +33,10 @@ type RatesOf = (account: TokenBalance, isCurrent: boolean) => RateStates
 
 export class Dispenser {
   readonly allotments = new ClientAllotments()
+  readonly inClients = new ClientWaits()
   readonly #replies: QuotaReplies
   readonly #validator: QuotaValidator
   readonly #ratesOf: RatesOf
-  /** Number of takes admitted over the limit by shadow quotas. */
-  shadowAdmissions = 0
-  /** Number of takes admitted unchecked because the leader was unavailable. */
-  unavailableAdmissions = 0
 
   constructor(replies: QuotaReplies, validator: QuotaValidator, ratesOf: RatesOf) {
     this.#ratesOf = ratesOf
@@ -38,9 +44,11 @@ export class Dispenser {
     this.#validator = validator
   }
 
-  /** Undefined if the account's limit has one rate. */
-  report(account: TokenBalance, needed: number, isCurrent = true): RateReport | undefined {
-    return account.view.spec.bandwidths.length === 1 ? undefined : reportOf(this.#ratesOf(account, isCurrent), needed)
+  /** `needed` is what the request needs from the account. */
+  bucket(account: TokenBalance, needed: number, fullMs?: number, nextMs?: number, isCurrent = true): Bucket {
+    const { view, remaining } = account
+    const rates = view.spec.bandwidths.length === 1 ? undefined : this.#ratesOf(account, isCurrent)
+    return bucketOf(view, remaining, rates, needed, fullMs, nextMs)
   }
 
   /** Whether no earlier request is waiting for any of the same accounts. */
@@ -49,84 +57,110 @@ export class Dispenser {
     return true
   }
 
-  /** Serves the request from free tokens, at most `max` per account. Returns false if there are not enough. */
+  /**
+   * Serves the request from free tokens, at most `max` per account. Returns false if there are not enough. Tokens of a
+   * key serve only a take that the leader has seen, because only the leader knows that the quota has not changed.
+   */
   serve(request: TokenRequest, nowMs: number, max = Number.MAX_SAFE_INTEGER): boolean {
-    const { needs, session } = request
-    for (const { account, least } of needs) if (Math.min(max, account.freeAt(nowMs)) < least) return false
-    const [{ account, tokens: wanted }] = needs as readonly [Need, ...Need[]]
-    const taken = Math.min(wanted, account.free, max)
-    if (session !== null) {
-      this.replyToClient(request, taken, nowMs)
-      return true
+    const { needs } = request
+    if ((request.awaiting & AWAITING.keys) !== 0) return false
+    if (needs.length > 1) return this.#serveAll(request as TakeTokens, nowMs)
+    const { account, tokens: wanted, least } = needs[0]!
+    if (Math.min(max, account.freeAt(nowMs)) < least) return false
+    const tokens = Math.min(wanted, account.free, max)
+    if (request.take === null) this.replyToClient(request, tokens, nowMs)
+    else {
+      account.spend(tokens, nowMs)
+      request.take.done({ kind: 'granted', tokens, how: account.how, bucket: this.#afterTake(needs[0]!, nowMs) })
     }
-    for (const need of needs) need.account.spend(Math.min(need.tokens, need.account.free, max), nowMs)
-    const how = needs.every((need) => need.account.how === 'exact') ? 'exact' : 'key'
-    const { view, remaining } = account
-    // A leader on an older version does not send the time until a bucket is full.
-    const resetMs = account.fullInMs?.(nowMs) || undefined
-    this.#replies.admitted(
-      request.target,
-      view,
-      taken,
-      remaining,
-      how,
-      this.report(account, 0),
-      account.nextMs?.(nowMs),
-      resetMs,
-    )
     return true
   }
 
+  /** Serves a take from several accounts. Its shared tokens are only held, because an allowance may still deny it. */
+  #serveAll(request: TakeTokens, nowMs: number): boolean {
+    const { needs, take, awaiting } = request
+    const lacking = needs.filter(({ account, least }) => account.freeAt(nowMs) < least)
+    const isKnownToLack = ({ account, least }: Need) => awaiting === 0 || account.availableAtMs(least) > nowMs
+    if (!lacking.every((need) => isOptional(request, need) && isKnownToLack(need))) return false
+    const holds: Hold[] = []
+    for (const need of needs) {
+      if (lacking.includes(need)) continue
+      if (need.account instanceof Account) holds.push(need.account.hold(need.tokens, nowMs))
+      else need.account.spend(need.tokens, nowMs)
+    }
+    const how = needs.every(({ account }) => account.how === 'exact') ? 'exact' : 'key'
+    const skipped = lacking.flatMap(({ account }) => this.#validator.itemsOf(take.items, account))
+    take.done({
+      kind: 'granted',
+      tokens: needs[0]!.tokens,
+      how,
+      bucket: this.#afterTake(needs[0]!, nowMs),
+      holds,
+      skipped,
+    })
+    return true
+  }
+
+  #afterTake({ account, least }: Need, nowMs: number): Bucket {
+    // A leader on an older version does not send the time until a bucket is full.
+    return this.bucket(account, least, account.fullInMs?.(nowMs) || undefined, account.nextMs?.(nowMs))
+  }
+
   /** The earliest time at which the request may succeed, assuming no other takes. A past time means now. */
-  availableAtMs({ needs }: TokenRequest): number {
+  availableAtMs(request: TokenRequest): number {
     let untilMs = 0
-    for (const { account, least } of needs)
-      if (account.free < least) untilMs = Math.max(untilMs, account.availableAtMs(least))
+    for (const need of request.needs)
+      if (lacks(request, need)) untilMs = Math.max(untilMs, need.account.availableAtMs(need.least))
     return untilMs
   }
 
-  /** Replies that there are not enough tokens, and when to retry. Shadow quotas admit the take anyway. */
+  /** Answers that there are not enough tokens, and when to retry. */
   deny(request: TokenRequest, nowMs: number): void {
-    const [{ account, tokens, least }] = request.needs as readonly [Need, ...Need[]]
-    const { items } = request
-    if (items.length > 1) markDenied(items, this.#validator.itemOf(items, bottleneck(request.needs).account))
-    if (request.session !== null) this.replyToClient(request, 0, nowMs)
-    else if (request.needs.every((need) => need.account.view.spec.shadow)) {
-      this.shadowAdmissions++
-      this.#replies.admitted(request.target, account.view, tokens, 0, 'shadow', this.report(account, least))
-    } else {
-      const retryAfterMs = this.#retryAtMs(request, nowMs) - nowMs
-      const { account: lacking, least: needed } = bottleneck(request.needs)
-      const { view, remaining } = lacking
-      const resetMs = lacking.fullInMs?.(nowMs)
-      this.#replies.exceeded(request.target, view, retryAfterMs, remaining, this.report(lacking, needed), resetMs)
+    if (request.take === null) {
+      this.replyToClient(request, 0, nowMs)
+      return
+    }
+    const { needs, take } = request
+    const bucketOfNeed = ({ account, least }: Need) => this.bucket(account, least, account.fullInMs?.(nowMs))
+    const need = bottleneck(request)
+    take.done({
+      kind: 'lacking',
+      item: (needs.length > 1 && this.#validator.itemsOf(take.items, need.account)[0]) || take.items[0]!,
+      bucket: bucketOfNeed(need),
+      retryAfterMs: this.#retryAtMs(request, nowMs) - nowMs,
+      ...(need !== needs[0] && { first: bucketOfNeed(needs[0]!) }),
+    })
+  }
+
+  /** Answers when the leader is unavailable. */
+  replyUnavailable(request: TokenRequest): void {
+    if (request.take === null) this.#replies.reject(request.target, LEADER_UNAVAILABLE)
+    else {
+      const bucket = this.bucket(request.needs[0]!.account, 0, undefined, undefined, false)
+      request.take.done({ kind: 'unavailable', bucket })
     }
   }
 
-  /** Replies when the leader is unavailable: NO_QUORUM, unless every quota of a take fails open. */
-  replyUnavailable(request: TokenRequest): void {
-    const [{ account, tokens }] = request.needs as readonly [Need, ...Need[]]
-    if (request.session === null && request.needs.every((need) => failsOpen(need.account.view))) {
-      this.unavailableAdmissions++
-      const { view, remaining } = account
-      this.#replies.admitted(request.target, view, tokens, remaining, 'unavailable', this.report(account, 0, false))
-    } else this.#replies.reject(request.target, LEADER_UNAVAILABLE)
+  reject(request: TokenRequest, rejection: Rejection): void {
+    if (request.take === null) this.#replies.reject(request.target, rejection)
+    else request.take.done({ kind: 'rejected', rejection })
   }
 
   /** Grants `tokens` more to a client, and replies with the state of its allotment. */
-  replyToClient(request: TokenRequest, tokens: number, nowMs: number, queued?: QueueAdvice): void {
+  replyToClient(request: DrawTokens, tokens: number, nowMs: number, queued?: QueueAdvice): void {
     const { target, session } = request
     const account = request.needs[0]!.account as Account
     const { spec } = account.view
-    account.repliedSessions.add(session!)
+    account.repliedSessions.add(session)
     const leftMs = Math.max(0, Math.floor(account.endMs - nowMs))
     const allotment =
-      this.allotments.find(session!, account) ?? (tokens > 0 ? this.allotments.open(session!, account) : null)
+      this.allotments.find(session, account) ?? (tokens > 0 ? this.allotments.open(session, account) : null)
     if (allotment === null && tokens > 0) {
       this.#replies.reject(target, TOO_MANY_ALLOTMENTS)
       return
     }
     if (tokens > 0) account.grant(allotment!, tokens, nowMs)
+    if (tokens > 0 && tokens >= request.needs[0]!.tokens) this.inClients.forget(session, account.name)
     // A partial grant does not mean that the quota is exhausted, if the cluster still has tokens.
     const hasMore = tokens > 0 && account.available > 0
     const emptyMs = hasMore ? 0 : account.exhaustedUntilMs
@@ -143,16 +177,16 @@ export class Dispenser {
       whenUnavailable: spec.whenUnavailable,
       ahead: account.spare,
       pollMs: queued?.pollMs ?? 0,
-      stock: stock === undefined ? 0 : this.allowedStock(account, session!, stock, nowMs),
+      stock: stock === undefined ? 0 : this.allowedStock(account, session, stock, nowMs),
     })
     this.#replies.send(target, OK, fields)
   }
 
   /** Replies to a draw during a pause. Older clients see tokens that have expired, and a quota that is exhausted. */
-  replyPaused({ target, session, needs }: TokenRequest, pausedMs: number): void {
+  replyPaused({ target, session, needs }: DrawTokens, pausedMs: number): void {
     const account = needs[0]!.account as Account
     const { view } = account
-    const { id = 0, granted = 0 } = this.allotments.find(session!, account) ?? {}
+    const { id = 0, granted = 0 } = this.allotments.find(session, account) ?? {}
     const spec = { limit: this.#validator.maxCost(view), shadow: false, whenUnavailable: view.spec.whenUnavailable }
     const pause = { validMs: 0, retryAfterMs: pausedMs, pollMs: Math.min(pausedMs, L.pauseNoticeMs), pausedMs }
     this.#replies.send(target, OK, DRAWN.encode({ allotmentId: id, granted, ...spec, ahead: 0, stock: 0, ...pause }))
@@ -176,7 +210,6 @@ export class Dispenser {
    */
   distribute(pending: PendingTokenRequests, batch: readonly TokenRequest[], nowMs: number): void {
     const requests = this.#orderFairly(batch)
-    const answered = new Set<TokenRequest>()
     const byAccount = new Map<TokenBalance, TokenRequest[]>()
     for (const request of requests) {
       if (request.needs.length > 1) continue
@@ -189,18 +222,20 @@ export class Dispenser {
       const wants = group.map(({ needs }) => needs[0]!.tokens)
       const fair = shareEqually(account.freeAt(nowMs), wants)
       for (const [at, request] of group.entries())
-        if (fair[at]! > 0 && this.serve(request, nowMs, fair[at]!)) answered.add(request)
+        if (fair[at]! > 0 && pending.all.has(request) && this.serve(request, nowMs, fair[at]!)) pending.remove(request)
     }
     for (const request of requests) {
-      if (answered.has(request)) continue
-      const served = this.serve(request, nowMs)
-      // A request that also awaits another response is not denied until that has arrived.
-      if (!served && request.awaiting !== 0) continue
-      if (!served) this.deny(request, nowMs)
-      answered.add(request)
+      // An answer can close its recipient, and so withdraw other requests.
+      if (!pending.all.has(request)) continue
+      if (!this.serve(request, nowMs)) {
+        // A request that also awaits another response is not denied until that has arrived.
+        if (request.awaiting !== 0 || askAgain(request)) continue
+        if (request.take !== null && request.needs.some(isGone)) request.take.done(CHANGED)
+        else this.deny(request, nowMs)
+      }
+      pending.remove(request)
     }
-    this.#serveNewcomers(pending.all, answered, nowMs)
-    pending.removeIf((request) => answered.has(request))
+    this.#serveNewcomers(pending, nowMs)
   }
 
   /** Orders client draws by least recent grant. Clients retry in the same order each time, so some would starve. */
@@ -213,13 +248,12 @@ export class Dispenser {
   }
 
   /** Serves takes that arrived after the batch was sent, if tokens remain and no earlier request waits for them. */
-  #serveNewcomers(pending: readonly TokenRequest[], answered: Set<TokenRequest>, nowMs: number): void {
+  #serveNewcomers(pending: PendingTokenRequests, nowMs: number): void {
     const waitedFor = new Set<TokenBalance>()
-    for (const request of pending) {
-      if (answered.has(request)) continue
-      const fresh = request.session === null && request.drawSeq === 0 && request.keySeq === 0
+    for (const request of pending.all) {
+      const fresh = request.take !== null && request.drawSeq === 0 && request.keySeq === 0
       const first = fresh && !request.needs.some(({ account }) => waitedFor.has(account))
-      if (first && this.serve(request, nowMs)) answered.add(request)
+      if (first && this.serve(request, nowMs)) pending.remove(request)
       else for (const { account } of request.needs) waitedFor.add(account)
     }
   }
@@ -229,8 +263,27 @@ export class Dispenser {
   }
 }
 
-/** Whether the quota admits takes while the leader is unavailable. */
-export const failsOpen = ({ spec }: QuotaView): boolean => spec.shadow || spec.whenUnavailable === 'allow'
+/** A shadow quota must not deny a take that also names an enforced one. If all are shadows, the policy admits it. */
+const isOptional = ({ needs }: TokenRequest, { account }: Need): boolean =>
+  account.view.spec.shadow && needs.some((other) => !other.account.view.spec.shadow)
+
+const lacks = (request: TokenRequest, need: Need): boolean =>
+  need.account.free < need.least && !isOptional(request, need)
+
+const isGone = ({ account }: Need): boolean => account instanceof Account && account.isGone
+
+/**
+ * A request is denied only if a response has shown a shortage. Otherwise it counted on tokens of this member that have
+ * since gone elsewhere, and this makes it part of the next draw or request to the leader.
+ */
+function askAgain(request: TokenRequest): boolean {
+  const lacking = request.needs.filter((need) => lacks(request, need))
+  if (lacking.some(({ account }) => account.wasShort)) return false
+  for (const { account } of lacking) request.awaiting |= awaitedFor(account)
+  if ((request.awaiting & AWAITING.draw) !== 0) request.drawSeq = 0
+  if ((request.awaiting & AWAITING.keys) !== 0) request.keySeq = 0
+  return true
+}
 
 /** Divides `tokens` among `wants` by max-min fairness, with equal weights. */
 export function shareEqually(tokens: number, wants: readonly number[]): readonly number[] {
@@ -238,12 +291,13 @@ export function shareEqually(tokens: number, wants: readonly number[]): readonly
 }
 
 /** Among the accounts that lack tokens, the one that will have them last. */
-function bottleneck(needs: readonly Need[]): Need {
+function bottleneck(request: TokenRequest): Need {
+  const { needs } = request
   let found = needs[0]!
   let latestMs = Number.NEGATIVE_INFINITY
   for (const need of needs) {
     const { account, least } = need
-    const untilMs = account.free < least ? account.availableAtMs(least) : Number.NEGATIVE_INFINITY
+    const untilMs = lacks(request, need) ? account.availableAtMs(least) : Number.NEGATIVE_INFINITY
     if (untilMs <= latestMs) continue
     latestMs = untilMs
     found = need

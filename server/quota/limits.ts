@@ -48,6 +48,20 @@ export const QUOTA_LIMITS = {
 
   // Queued takes
 
+  /** Default budget of the takes that wait, in bytes of heap. */
+  takeBytesMax: 536_870_912,
+  /** The heap that a waiting take uses besides its names, including its place in a queue. */
+  waitingTakeBytes: 2_500,
+  /** The same for a follower's take in the leader's queue. */
+  followerWaiterBytes: 1_000,
+  /** The heap that each character of its names uses, in all copies. */
+  waitingBytesPerChar: 4,
+  /** Maximum number of waiting takes that are resumed in one event-loop iteration. */
+  wakeSliceMax: 256,
+  /** Maximum number of resumed takes in the log. The others wait until those have committed. */
+  wokenInLogMax: 1_024,
+  /** Maximum number of reports of takes that wait inside clients: one for each session and quota. */
+  clientWaitsMax: 10_000,
   /** Maximum time for which a queued client's request is held. */
   holdMs: 200,
   /** A queued client polls at least this often. It loses its place if it is late by the same amount again. */
@@ -167,6 +181,7 @@ assertRules('quota', [
   [l.announceMs < REPLICA_LIMITS.drawRecentMs, 'the leader does not forget a waiter'],
   [l.allotmentsPerSessionMax <= l.allotmentsMax, 'the session limit is within the member limit'],
   [l.activitySeriesSteps + 2 <= l.activityPeriods * l.activityStepsPerPeriod, 'a series may end two steps ago'],
+  [l.wokenInLogMax < l.usageBacklogMin, 'resumed takes alone do not turn new ones away'],
   [l.usageTakesMax < l.usageCommandsMax, 'new takes leave room for settles'],
   [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
   [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],

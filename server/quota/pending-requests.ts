@@ -1,7 +1,7 @@
 /** The requests that wait for tokens, in arrival order. A request is removed when it is answered or abandoned. */
-import type { TakeItem } from '@leasehold/protocol'
 import type { ReplyTarget } from './replies.js'
 import type { TokenBalance } from './shared/token-balance.js'
+import type { RateRequest } from './take/rate-request.js'
 
 /** The tokens that a request needs from one account. */
 export interface Need {
@@ -13,16 +13,10 @@ export interface Need {
   readonly stock?: { readonly tokens: number; readonly cost: number }
 }
 
-/** A take, or a client's draw. */
-export interface TokenRequest {
-  /** As requested, before key overrides. Empty for a draw. */
-  readonly items: readonly TakeItem[]
+interface Tokens {
   readonly needs: readonly Need[]
-  readonly target: ReplyTarget
   readonly deadlineMs: number
   readonly sinceMs: number
-  /** For a draw, the session of the client that will spend the tokens. Null for a take. */
-  readonly session: object | null
   /** The responses that it still waits for, as a bit set of AWAITING. */
   awaiting: number
   /** The sequence number of the draw that demands its tokens, or 0 if none does yet. */
@@ -31,42 +25,74 @@ export interface TokenRequest {
   keySeq: number
 }
 
+export interface TakeTokens extends Tokens {
+  readonly take: RateRequest
+  readonly session: null
+  readonly target: null
+}
+
+/** A draw by a client, which will spend the tokens itself. */
+export interface DrawTokens extends Tokens {
+  readonly take: null
+  readonly session: object
+  readonly target: ReplyTarget
+}
+
+export type TokenRequest = TakeTokens | DrawTokens
+
 export const AWAITING = { draw: 1, keys: 2 } as const
 
-export function newTokenRequest(
-  needs: readonly Need[],
+export const awaitedFor = ({ how }: TokenBalance): number => (how === 'exact' ? AWAITING.draw : AWAITING.keys)
+
+export function newTakeTokens(needs: readonly Need[], take: RateRequest, sinceMs: number): TakeTokens {
+  const { deadlineMs } = take
+  let awaiting = 0
+  for (const { account } of needs) awaiting |= awaitedFor(account)
+  return { needs, deadlineMs, sinceMs, take, session: null, target: null, awaiting, drawSeq: 0, keySeq: 0 }
+}
+
+export function newDrawTokens(
+  need: Need,
+  session: object,
   target: ReplyTarget,
   deadlineMs: number,
   sinceMs: number,
-  session: object | null,
-  items: readonly TakeItem[] = [],
-): TokenRequest {
-  let awaiting = 0
-  for (const { account } of needs) awaiting |= account.how === 'exact' ? AWAITING.draw : AWAITING.keys
-  return { items, needs, target, deadlineMs, sinceMs, session, awaiting, drawSeq: 0, keySeq: 0 }
+): DrawTokens {
+  return {
+    needs: [need],
+    deadlineMs,
+    sinceMs,
+    take: null,
+    session,
+    target,
+    awaiting: AWAITING.draw,
+    drawSeq: 0,
+    keySeq: 0,
+  }
 }
 
 export class PendingTokenRequests {
-  #requests: TokenRequest[] = []
+  readonly #requests = new Set<TokenRequest>()
 
   get count(): number {
-    return this.#requests.length
+    return this.#requests.size
   }
-  get all(): readonly TokenRequest[] {
+  get all(): ReadonlySet<TokenRequest> {
     return this.#requests
   }
 
   add(request: TokenRequest): void {
-    this.#requests.push(request)
+    this.#requests.add(request)
     for (const { account } of request.needs) account.waiting++
+    if (request.take !== null) request.take.leave = () => this.remove(request)
   }
 
-  /** Removes the requests for which `isDone` returns true. */
+  remove(request: TokenRequest): void {
+    if (this.#requests.delete(request)) for (const { account } of request.needs) account.waiting--
+  }
+
+  /** Removes the requests for which `isDone` returns true. It may answer them. */
   removeIf(isDone: (request: TokenRequest) => boolean): void {
-    this.#requests = this.#requests.filter((request) => {
-      if (!isDone(request)) return true
-      for (const { account } of request.needs) account.waiting--
-      return false
-    })
+    for (const request of [...this.#requests]) if (this.#requests.has(request) && isDone(request)) this.remove(request)
   }
 }

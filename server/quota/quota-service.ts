@@ -1,7 +1,17 @@
 /** The interface through which admission control calls a member's quotas. */
-import type { DrawRequest, KeyChange, KeyGrant, KeyUsage, TakeRequest, TopQuery, UsageQuery } from '@leasehold/protocol'
+import type {
+  DrawRequest,
+  KeyChange,
+  KeyGrant,
+  KeyUsage,
+  TakeItem,
+  TakeRequest,
+  TopQuery,
+  UsageQuery,
+} from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 import type { QuotaActivity } from './activity/quota-activity.js'
+import type { TakeRecipient } from './take/decision.js'
 
 /** A client that draws tokens. Its identity owns its allotments. */
 export interface ClientSession {
@@ -10,19 +20,22 @@ export interface ClientSession {
 }
 
 export interface QuotaService {
-  /** This member's counts of recent takes. The caller of `take` counts the final reply. */
+  /** This member's counts of recent takes. The caller of `take` counts the decision. */
   readonly activity: QuotaActivity
   /**
    * Admits or denies a take: immediately if this member has the tokens or knows that there are none, otherwise after a
-   * draw or a request to the leader. Replies OK with TAKEN, QUOTA_EXCEEDED with EXCEEDED, or an error:
-   * QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a missing or unexpected key), NO_QUORUM or
-   * OVERLOADED. After `deadlineMs`, on the monotonic clock, nothing is taken and the reply is OVERLOADED. The caller
-   * must flush a reply that is given during the call.
+   * draw or a request to the leader. It fails with QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted,
+   * a missing or unexpected key), NO_QUORUM or OVERLOADED. After `deadlineMs`, on the monotonic clock, nothing is taken
+   * and it fails with OVERLOADED. The caller must flush a decision that is given during the call.
    *
-   * A take with `waitMs` ignores `deadlineMs`. It is answered once: when it is served, or with QUOTA_EXCEEDED when its
-   * wait ends or it cannot be served in time.
+   * A take with `waitMs` ignores `deadlineMs`. It is decided once: when it is served, or when its wait ends or it cannot
+   * be served in time. It fails with LIMIT_REACHED if too many are waiting.
    */
-  take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void
+  take(request: TakeRequest, to: TakeRecipient, id: number, attempt: number, deadlineMs: number): void
+  /** Whether a take of these items is admitted while the leader is unavailable. */
+  failsOpen(items: readonly TakeItem[]): boolean
+  /** The takes that wait at this member or in its clients: one entry for each quota and key that they name, in no order. */
+  waiting(quota?: string): Iterable<Waiting>
   /**
    * Grants tokens to a client that spends them locally. Replies OK with DRAWN, even if nothing could be granted,
    * or with an error as `take` does.
@@ -45,11 +58,11 @@ export interface QuotaService {
   /** A page of the usage of a quota's keys. Throws ProtocolError. */
   usage(query: UsageQuery): UsageReport
   /** If the take is in the log and so cannot be withdrawn, returns true, and calls `then` once it is out again. */
-  afterCommit(to: Recipient, id: number, then: () => void): boolean
+  afterCommit(to: TakeRecipient, id: number, then: () => void): boolean
   /** Drops one waiting take, which gets no reply and takes nothing unless it is in the log. */
-  withdraw(to: Recipient, id: number): void
+  withdraw(to: TakeRecipient, id: number): void
   /** Drops the waiting requests of a recipient that has disconnected. */
-  detach(to: Recipient): void
+  detach(to: Recipient & TakeRecipient): void
   /**
    * The keys of a per-key quota with the highest demand, heaviest first. Throws a ProtocolError with QUOTA_NOT_FOUND,
    * or with INVALID_ARGUMENT if it is not a per-key quota.
@@ -57,6 +70,14 @@ export interface QuotaService {
   top(query: TopQuery): Top
   /** Returns free tokens if there is a leader, waiting until `untilMs` on the monotonic clock. Safe to call twice. */
   close(untilMs: number): Promise<void>
+}
+
+export interface Waiting {
+  readonly quota: string
+  readonly key: string | null
+  readonly takes: number
+  /** When the oldest began to wait, on the monotonic clock. */
+  readonly sinceMs: number
 }
 
 export interface UsageReport {

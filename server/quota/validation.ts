@@ -88,14 +88,13 @@ export class QuotaValidator {
     return true
   }
 
-  /** The item that takes from `account`, or the first if key overrides have changed since. */
-  itemOf(items: readonly TakeItem[], account: Need['account']): TakeItem {
+  /** The items that take from `account`. There are none if key overrides have changed since. */
+  itemsOf(items: readonly TakeItem[], account: Need['account']): readonly TakeItem[] {
     const ownKey = account instanceof KeyAccount ? account.key : null
-    const found = items.find((item) => {
+    return items.filter((item) => {
       const { quota, key } = resolveKeyOverride(this.#replica, item)
       return quota === account.name && key === ownKey
     })
-    return found ?? items[0]!
   }
 
   /** The tokens available in the quota and all of its ancestors. */

@@ -287,6 +287,11 @@ export class ReplicaLifecycle implements Replica {
   get leads(): boolean {
     return this.#applier.draws.leads
   }
+  get isOnlyMember(): boolean {
+    const { configuration } = this.state
+    if (configuration === null || !this.leads || this.#log.membership.kind !== 'voters') return false
+    return configuration.voters.length + configuration.outgoing.length + configuration.learners.length === 1
+  }
   mayBeDeposed(nowMs: number): boolean {
     return this.#pauseGuard.mayBeDeposed(nowMs)
   }

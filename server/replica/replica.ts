@@ -135,6 +135,8 @@ export interface Replica {
   readonly leaderPeer: PeerId | null
   /** Whether this member believes that it is the leader. Cheaper than `status`. */
   readonly leads: boolean
+  /** No other member exists, or can join without this one. Its applied state then has every acknowledged write. */
+  readonly isOnlyMember: boolean
   /**
    * This member led when its process was paused, and has not yet confirmed that it still does. Until then it must decide
    * nothing from its memory alone.

@@ -190,6 +190,7 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   backupRecord: [],
   usageTake: [],
   usageAdjust: [],
+  usageReverse: [],
 }
 
 t.test('each session operation requires its verb on its name, according to the current role', async (t) => {

@@ -19,6 +19,7 @@ import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../http/support/fake-quota-service.js'
 import { CertificateFiles } from '../support/certificate-files.js'
+import { decisionOf } from '../support/decisions.js'
 import { memoryReplica, serve } from '../support/member.js'
 import { midMonthClock, RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -387,8 +388,8 @@ t.test('shutdown answers the checks in flight, and does not wait for one that ha
   const hung = t.rejects(check(`q?${SLOW}`), { code: 'ECONNRESET' })
   await until(() => quotas.takes.length === 2)
   const closed = gateway.close()
-  const { to, id, attempt } = quotas.takes[0]!
-  to.reply(id, attempt, OK, [1, 1, 2, 10, 'exact'])
+  const { request, to, id, attempt } = quotas.takes[0]!
+  to.decide(id, attempt, decisionOf({ code: OK, fields: [1, 1, 2, 10, 'exact'] }, request.items[0]!))
   t.match(await answered, { status: 204, headers: { connection: 'close' } })
   await Promise.all([closed, hung])
   await until(() => intake.inFlight === 0)

@@ -8,8 +8,8 @@ export const allowanceMutants: readonly Mutant[] = [
   {
     name: 'allowance: a retried take is charged again',
     violates: 'recorded usage equals what was acknowledged',
-    find: 'this.fingerprint = fingerprintOf(fields)',
-    replace: 'this.fingerprint = fingerprintOf([...fields, target.attempt])',
+    find: 'this.#fingerprint = fingerprintOf(fields)',
+    replace: 'this.#fingerprint = fingerprintOf([...fields, this.attempt])',
     ...SIMULATION,
   },
   {

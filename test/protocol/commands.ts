@@ -77,6 +77,7 @@ const usageItems = record({
 const COMPOSITES: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
   'quotaSet.spec': quotaSpecs,
   'usageTake.items': few(usageItems),
+  'usageReverse.items': few(usageItems),
   'usageAdjust.item': usageItems,
   'poolSet.spec': fc.constantFrom({}, { metaBytesMax: 64 }, { class: 'isolated' }).map(checkPoolSpec),
   'take.take': record({ mode: fc.constant(0), items: few(takeItems, 1) }),

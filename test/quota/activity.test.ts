@@ -3,12 +3,19 @@ import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { type ActivityQuery, QUOTA_LIMITS as L, QuotaActivity } from '@leasehold/server/quota'
 import t from '#tap'
+import { decisionOf } from '../support/decisions.js'
 import { Fleet } from './fleet.js'
 
 function start() {
   const activity = new QuotaActivity(new Uint8Array(16))
-  const count = (code: number) => (quota: string, key: string | null, nowMs: number) =>
-    activity.countReply({ mode: TAKE.all, items: [{ quota, key, cost: 1 }] }, code, [], nowMs)
+  const count = (code: number) => (quota: string, key: string | null, nowMs: number) => {
+    const item = { quota, key, cost: 1 }
+    activity.countDecision(
+      { mode: TAKE.all, items: [item] },
+      decisionOf({ code, fields: code === OK ? [1, 0, 1, 0, 'key'] : ['', 1, 0, 1, 1] }, item),
+      nowMs,
+    )
+  }
   const report = (query: ActivityQuery, nowMs: number) => activity.report(query, nowMs, nowMs)
   return { activity, admit: count(OK), deny: count(ERRORS.QUOTA_EXCEEDED.wire), report }
 }
@@ -70,7 +77,7 @@ t.test('a member reports how long it has counted, until that is 5 minutes', asyn
 t.test("a key's row has the plan of its latest denial, also in a flood and in shadow mode", async (t) => {
   const { activity, report } = start()
   const deny = (key: string, plan: string, nowMs: number, isShadow = false) =>
-    activity.countDenial([{ quota: 'q', key, cost: 1, plan }], isShadow, nowMs)
+    activity.countDenial({ quota: 'q', key, cost: 1, plan }, isShadow, nowMs)
   const latest = (key: string) => report({ kind: 'keys', quota: 'q', key }, 40_000).keys![0]!.slice(4)
   deny('earlier period', 'old', 0)
   for (const key of ['earlier period', 'exact', 'shadow']) deny(key, key === 'earlier period' ? 'new' : 'old', 31_000)

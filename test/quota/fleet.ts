@@ -1,7 +1,7 @@
 /** Real clients and members in simulated time, with a record of every admission to check the rate bound against. */
 import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import { EXCEEDED, errorOfWire, FORMATS, OK, OP, TAKE, TAKEN } from '@leasehold/protocol'
+import { errorOfWire, FORMATS, OP, TAKE } from '@leasehold/protocol'
 import { AuthContext, type Intake } from '@leasehold/server/intake'
 import { sumRows, type TakeCounts } from '@leasehold/server/quota'
 import type { Test } from 'tap'
@@ -187,14 +187,15 @@ export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
         ? this.#http[member].submit(operation, requester)
         : this.#http[member].takePolls.poll(operation, requester, idempotencyKey, pollMs))
       if (result === null) return 'ABORTED'
-      if (result.code === OK) {
-        const { taken, how } = TAKEN.decode(result.fields)
+      const { decision } = result
+      if (decision?.outcome === 'admitted') {
+        const { taken, how } = decision.reply
         if (how === 'shadow' || how === 'unavailable') return how
         this.record(quota, taken)
         return taken
       }
       const code = errorOfWire(result.code)
-      if (code !== 'STILL_WAITING') return (code === 'QUOTA_EXCEEDED' && EXCEEDED.decode(result.fields).reason) || code
+      if (code !== 'STILL_WAITING') return decision?.reply.reason ?? code
     }
   }
 

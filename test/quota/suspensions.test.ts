@@ -17,9 +17,11 @@ import {
   type TakeMode,
 } from '@leasehold/protocol'
 import { RequestDispatcher } from '@leasehold/server/intake'
-import { redactAdmission, redactDenial } from '#server/intake/permissions.js'
+import { type Admission, type Denial, encodeDecision } from '@leasehold/server/quota'
+import { redact } from '#server/intake/permissions.js'
 import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
+import { decisionOf, withDecisions } from '../support/decisions.js'
 import type { MemoryMember } from '../support/memory-member.js'
 
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }
@@ -42,7 +44,7 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
         reply: (_id: number, _attempt: number, code: number, fields: Reply['fields']) => resolve({ code, fields }),
         flush() {},
       }
-      member.services.quotas.take({ mode, items }, to, 1, 1, deadline())
+      member.services.quotas.take({ mode, items }, withDecisions(to), 1, 1, deadline())
     })
   const take = (...args: Parameters<typeof start>) => cluster.until(start(...args))
   return {
@@ -230,9 +232,8 @@ t.test('replies list each rate of a shared quota or a key, also in a pause, unle
     const request = { mode: TAKE.all, items: [{ ...item('keyed', 'm'), cost }] }
     const reply = await take(follower, request.items)
     const shown = [true, false].map((mayRead) => {
-      const args = [{ may: () => mayRead } as never, request, reply.fields] as const
-      const fields = reply.code === OK ? redactAdmission(...args, replica) : redactDenial(...args, replica.state)
-      return summary({ ...reply, fields })
+      const decision = decisionOf(reply, request.items[0]!) as Admission | Denial
+      return summary(encodeDecision(redact({ may: () => mayRead } as never, request, decision, replica)))
     })
     t.strictSame(shown, [expected, undefined])
   }

@@ -17,7 +17,16 @@ import {
   WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
-import { type AuthContext, type Header, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
+import {
+  type Admission,
+  type AuthContext,
+  type Denial,
+  type Header,
+  type Intake,
+  type ReplySink,
+  RequestDispatcher,
+  wireCodeOf,
+} from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
@@ -281,6 +290,14 @@ class PendingRequest implements ReplySink {
     const replaced = code === ERRORS.OUTCOME_UNKNOWN.wire && this.#waiter !== null
     if (replaced && this.#registry.isSuperseded(this, this.#waiter)) return
     this.#settle({ code, fields })
+  }
+
+  decided(_id: number, decision: Admission | Denial): void {
+    // The permission may have been revoked since the last check.
+    if (!this.#done) this.reauthorize()
+    if (this.#done) return
+    this.#finish({ code: wireCodeOf(decision), fields: [], waited: this.#waitingTake !== null, decision })
+    this.#registry.leaveGroup(this, null)
   }
 
   flush(): void {}

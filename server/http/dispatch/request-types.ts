@@ -1,11 +1,13 @@
 /** What a route submits to PendingRequests, and what it gets back. */
 import type { OP, Reply, TakeRequest } from '@leasehold/protocol'
-import type { AuthContext, Submitted } from '../../intake/index.js'
+import type { Admission, AuthContext, Denial, Submitted } from '../../intake/index.js'
 import type { LoadSheddingHeaders } from '../request/load-shedding-headers.js'
 
 export interface CommandResult extends Reply {
   /** The request waited in a lease's queue, or for tokens. */
   readonly waited: boolean
+  /** Set for a take that was admitted or denied. It has no `fields`. */
+  readonly decision?: Admission | Denial
 }
 
 export interface Requester {

@@ -7,8 +7,6 @@ import {
   checkIdempotencyKey,
   checkName,
   checkQuotaKey,
-  ERRORS,
-  EXCEEDED,
   type KeyChange,
   type KeyGrant,
   type KeyUsage,
@@ -17,7 +15,6 @@ import {
   OP,
   OPERATIONS,
   TAKE,
-  TAKEN,
   takeItem,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
@@ -74,10 +71,9 @@ export function keyRoutes(app: App, context: Context): void {
       await readState(context, request, () => undefined)
       const result = await dispatch(context, request, { op: OP.take, principal: request.span.principal, take: peek })
       if (result === null) return reply.hijack()
-      const { code, fields } = result
       // An exhausted key is not an error for a read.
-      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-      const { remaining, limit, resetMs, limits } = (code === OK ? TAKEN : EXCEEDED).decode(fields)
+      if (result.decision === undefined) return sendFailure(request, reply, result)
+      const { remaining, limit, resetMs, limits } = result.decision.reply
       const { state } = context.replica
       const [blockedMs, pausedMs] = [state.blockedMs(name, key), state.pausedMs(name)]
       const suspension = { ...(blockedMs > 0 && { blockedMs }), ...(pausedMs > 0 && { pausedMs }) }

@@ -4,16 +4,12 @@
  */
 import {
   checkName,
-  ERRORS,
-  EXCEEDED,
-  OK,
   OP,
   ProtocolError,
   type RateLimitState,
   rateLimitHeaderValues,
   TAKE,
   TAKE_AGE_MS_MAX,
-  TAKEN,
   type TakeMode,
   type TakeRequest,
   takeItem,
@@ -125,16 +121,26 @@ async function take(
   const { principal } = request.span
   const result = await dispatch(context, request, { op: OP.take, principal, take: identified(takeRequest, request) })
   if (result === null) return reply.hijack()
-  const { code, fields } = result
-  if (code === OK) {
-    const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs } = TAKEN.decode(fields)
+  const { decision } = result
+  if (decision === undefined) return sendFailure(request, reply, result)
+  const whenUnavailable = context.intake.quotas.failsOpen(takeRequest.items) ? 'allow' : 'deny'
+  if (decision.outcome === 'admitted') {
+    const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs } = decision.reply
     // Callers that pace themselves by the headers would obey a limit that is only being tried out.
     if (!shadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
     const optional = { ...(limits && { limits }), ...(takenAtMs !== undefined && { takenAtMs }) }
-    return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how, ...optional })
+    return sendOk(request, reply, {
+      admitted: true,
+      taken,
+      remaining,
+      limit,
+      resetMs,
+      how,
+      ...optional,
+      whenUnavailable,
+    })
   }
-  if (code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, limits } = EXCEEDED.decode(fields)
+  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
   const nextMs = Math.max(1, retryAfterMs)
   setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
   const extra = {
@@ -144,7 +150,8 @@ async function take(
     ...(quota !== undefined && { quota }),
     ...(reason !== undefined && { reason }),
     ...(limits && { limits, exhausted: limits.filter(({ exhausted }) => exhausted).map(({ name }) => name) }),
-  }
+    whenUnavailable,
+  } as const
   return sendProblem(request, reply, 'QUOTA_EXCEEDED', detail, extra, nextMs)
 }
 

@@ -12,12 +12,15 @@ import {
   planOf,
   type Reply,
   USAGE_OUTCOME,
+  USAGE_REVERSAL_FORMAT,
   type UsageAdjust,
   type UsageItem,
   type UsageOutcome,
+  type UsageReverse,
   type UsageTake,
   type WindowUsage,
 } from '@leasehold/protocol'
+import type { Fingerprint, RecentRequest } from '../allowances/recent-requests.js'
 import type { Counter } from '../allowances/usage-table.js'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import type { RequestRecord } from '../idempotency/record.js'
@@ -80,11 +83,30 @@ function refuse({ recentTakes }: State, command: UsageTake, outcome: Partial<Usa
   return replyWith(outcome)
 }
 
+/** The fingerprint under which the replay of a take is remembered. No take has it, because `check` has 30 bits. */
+const replayMarkOf = ({ id, check }: Fingerprint): Fingerprint => ({ id, check: (check % 2 ** 30) + 2 ** 30 })
+
+/** A take that has been replayed may have been admitted, so it is marked against a reversal. */
+function replay({ meta, recentTakes }: State, command: Fingerprint, { outcome, atMs }: RecentRequest): Reply {
+  const mark = replayMarkOf(command)
+  if (meta.row.format >= USAGE_REVERSAL_FORMAT && recentTakes.find(mark) === null) recentTakes.add(mark, 0, 0)
+  return replyWith({ replayed: true, taken: outcome, atMs })
+}
+
+export function usageReverse(state: State, command: UsageReverse): Reply {
+  const { recentTakes, usage } = state
+  const earlier = recentTakes.find(command)
+  if (earlier !== null && earlier.outcome <= 0) return replyWith({})
+  if (earlier !== null && recentTakes.find(replayMarkOf(command)) !== null) return replay(state, command, earlier)
+  for (const item of command.items) charge(countersAt(usage, item, item.atMs), -item.tokens)
+  recentTakes.add(command, -command.attempt, 0)
+  return replyWith({})
+}
+
 export function usageTake(state: State, command: UsageTake): Reply {
   const { attempt, upTo, items } = command
   const earlier = state.recentTakes.find(command)
-  if (earlier !== null && earlier.outcome > 0)
-    return replyWith({ replayed: true, taken: earlier.outcome, atMs: earlier.atMs })
+  if (earlier !== null && earlier.outcome > 0) return replay(state, command, earlier)
   if (earlier !== null && attempt < -earlier.outcome) return replyWith({ outcome: 'superseded' })
   const first = items[0]
   if (first === undefined) return refuse(state, command, { outcome: 'unknown' })
@@ -131,10 +153,14 @@ export function usageAdjust(state: State, command: UsageAdjust): Reply {
 
 /** Only an addition to the current windows creates counters. A settle for a window that has been dropped is ignored. */
 function countersToAdjust({ usage }: State, { item, takenAtMs }: UsageAdjust): readonly Counter[] {
-  if (takenAtMs === 0 && item.tokens > 0) return usage.open(item)
+  return takenAtMs === 0 && item.tokens > 0 ? usage.open(item) : countersAt(usage, item, takenAtMs || item.atMs)
+}
+
+/** The item's existing counters for this date, which are about to change. */
+function countersAt(usage: State['usage'], item: UsageItem, atMs: number): readonly Counter[] {
   const row = usage.table.get(item.quota, item.key)
   if (row !== undefined) usage.table.touch(row)
-  return item.windows.flatMap(({ per }) => usage.find(row, per, takenAtMs || item.atMs) ?? [])
+  return item.windows.flatMap(({ per }) => usage.find(row, per, atMs) ?? [])
 }
 
 export function keyAnchorSet(state: State, command: KeyAnchorSet): Reply {

@@ -4,11 +4,11 @@
  *
  * Counts belong to one incarnation of a quota: one that is deleted and created again starts from zero.
  */
-import { type DrawRequest, ERRORS, EXCEEDED, LIMITS, OK, TAKE, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
+import { type DrawRequest, LIMITS, TAKE, type TakeItem, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { Decision } from '../take/decision.js'
 import { KeyHash } from '../top-keys/key-hash.js'
 import { WindowedCounts } from '../top-keys/windowed-counts.js'
-import { deniedItemOf } from './denied-item.js'
 import {
   type ActivityQuery,
   type ActivityReport,
@@ -52,25 +52,24 @@ export class QuotaActivity {
   }
 
   /**
-   * Counts a take by its final reply. An admission counts for each item, and a denial for the item that caused it.
+   * Counts a take by its decision. An admission counts for each item, and a denial for the item that caused it.
    * A `check` counts only if it is denied, because its caller then rejects a request without a take. A denial does not
    * count if its sender is going to ask again.
    */
-  countReply(take: TakeRequest, code: number, fields: readonly unknown[], nowMs: number): void {
-    const { mode, items, retriesWithinMs, denied } = take
-    if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return
-    if (denied) this.countDenial(items, false, nowMs, denied)
+  countDecision({ mode, items, retriesWithinMs, denied }: TakeRequest, decision: Decision, nowMs: number): void {
+    if (decision.outcome === 'failed') return
+    if (denied) this.countDenial(items[0]!, false, nowMs, denied)
     if (mode === TAKE.peek) return
-    if (code !== OK && retriesWithinMs !== undefined && EXCEEDED.decode(fields).retryAfterMs < retriesWithinMs) return
-    if (code === OK && mode !== TAKE.check)
+    if (decision.outcome === 'denied') {
+      if (decision.reply.retryAfterMs >= (retriesWithinMs ?? 0)) this.countDenial(decision.item, false, nowMs)
+    } else if (mode !== TAKE.check) {
       for (let at = 0; at < items.length; at++) this.#countsAt(items[at]!.quota, nowMs).add(ADMITTED, 1, this.#step)
-    // `how` is the only string of an admission.
-    if (code === OK && (mode === TAKE.check || !fields.includes('shadow'))) return
-    this.countDenial(items, code === OK, nowMs)
+      if (decision.reply.how === 'shadow') this.countDenial(decision.item, true, nowMs)
+    }
   }
 
-  countDenial(items: TakeRequest['items'], isShadow: boolean, nowMs: number, takes = 1): void {
-    const { quota, key, plan = null } = deniedItemOf(items)
+  countDenial({ quota, key, plan: named }: TakeItem, isShadow: boolean, nowMs: number, takes = 1): void {
+    const plan = named ?? null
     const counts = this.#countsAt(quota, nowMs)
     counts.add(isShadow ? SHADOW_DENIED : DENIED, takes, this.#step)
     counts.lastDeniedStep = this.#step

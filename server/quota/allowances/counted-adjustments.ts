@@ -4,8 +4,6 @@
  */
 import {
   ADJUSTED,
-  ERRORS,
-  EXCEEDED,
   type KeyChange,
   type KeyGrant,
   limitsOf,
@@ -15,13 +13,13 @@ import {
   planOf,
   ratesOf,
   TAKE,
-  TAKEN,
   type TakeItem,
-  type TakeRequest,
 } from '@leasehold/protocol'
-import type { Recipient, Replica } from '../../replica/index.js'
-import type { AdjustmentOutcome } from '../keyed/adjustment-forwarder.js'
+import type { Replica } from '../../replica/index.js'
 import type { QuotaReplies, Rejection, ReplyTarget } from '../replies.js'
+import type { Decision } from '../take/decision.js'
+import type { Rates } from '../take/rates.js'
+import type { TakePath } from '../take/take-path.js'
 import { keyStateOf } from './key-state.js'
 import { fingerprintOf, type UsageLog } from './usage-log.js'
 
@@ -36,9 +34,8 @@ interface CountedAdjustmentsDeps {
   readonly replica: Replica
   readonly replies: QuotaReplies
   readonly log: UsageLog
-  adjustRates(change: KeyChange, done: (outcome: AdjustmentOutcome) => void): void
-  /** QuotaService.take, for a member that has just caught up. */
-  take(request: TakeRequest, to: Recipient): void
+  readonly rates: Rates
+  readonly path: TakePath
 }
 
 export class CountedAdjustments {
@@ -85,7 +82,7 @@ export class CountedAdjustments {
       else if (isGrant || limitsOf(spec).every((limit) => ratesOf(limit).length === 0))
         this.#reply(item, outcome.replayed, target)
       else
-        this.#deps.adjustRates({ quota, key, tokens, request, ...(plan && { plan }) }, (result) => {
+        this.#deps.rates.adjust({ quota, key, tokens, request, ...(plan && { plan }) }, (result) => {
           if ('code' in result) replies.reject(target, INCOMPLETE)
           else this.#reply(item, outcome.replayed, target)
         })
@@ -94,11 +91,17 @@ export class CountedAdjustments {
 
   /** The adjustment has succeeded, even if the key cannot be read. */
   #reply(item: TakeItem, replayed: boolean, target: ReplyTarget): void {
-    const reply = (_id: number, _attempt: number, code: number, fields: readonly unknown[]): void => {
-      const codec = code === OK ? TAKEN : code === ERRORS.QUOTA_EXCEEDED.wire ? EXCEEDED : null
-      const { remaining, limit, resetMs, limits } = codec?.decode(fields) ?? keyStateOf([])
+    const decide = (_id: number, _attempt: number, read: Decision): void => {
+      const { remaining, limit, resetMs, limits } = read.outcome === 'failed' ? keyStateOf([]) : read.reply
       this.#deps.replies.send(target, OK, ADJUSTED.encode({ remaining, limit, resetMs, replayed, limits }))
     }
-    this.#deps.take({ mode: TAKE.peek, items: [item] }, { reply, flush() {} })
+    this.#deps.path.take(
+      { mode: TAKE.peek, items: [item] },
+      { decide, flush() {} },
+      0,
+      1,
+      Number.POSITIVE_INFINITY,
+      true,
+    )
   }
 }

@@ -2,14 +2,14 @@
 import {
   type Bandwidth,
   describeShortage,
-  EXCEEDED,
   type Exceeded,
   type LimitState,
   rateName,
-  TAKEN,
+  type TakeItem,
   type Taken,
   type WindowUsage,
 } from '@leasehold/protocol'
+import type { Admission, Denial } from '../take/decision.js'
 
 /** The fields that describe a key in the reply to a take. */
 type KeyState = Pick<Taken, 'remaining' | 'limit' | 'resetMs' | 'windowMs' | 'limits'>
@@ -72,35 +72,37 @@ export function renewalMs(limits: readonly LimitState[], lacks: (one: LimitState
   return ms
 }
 
-export type Admission = Pick<Taken, 'taken' | 'how' | 'takenAtMs'>
-
-/** Encodes TAKEN. `rates` is the reply of the key's bucket, if it has one. */
-export function admissionFields(
-  { taken, how, takenAtMs }: Admission,
-  shadow: true | undefined,
+/** `rates` is the reply of the key's bucket, if it has one. */
+export function countedAdmission(
+  item: TakeItem,
+  { taken, how, takenAtMs }: Pick<Taken, 'taken' | 'how' | 'takenAtMs'>,
+  isShadow: boolean,
   all: readonly LimitState[],
   rates: Taken | null,
-): readonly unknown[] {
+): Admission {
   const { remaining, limit, resetMs, windowMs, limits } = keyStateOf(all)
   const isLimitedByRate = all[0]?.kind === 'rate' && rates !== null && rates.remaining <= remaining
   const windowEndMs = renewalMs(all, (one) => one.remaining <= remaining)
   const nextMs = Math.max(isLimitedByRate ? (rates.nextMs ?? 0) : 0, windowEndMs)
-  return TAKEN.encode({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs })
+  const shadow = isShadow || undefined
+  const reply = { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs }
+  return { outcome: 'admitted', reply, item }
 }
 
-/** Encodes EXCEEDED. `rates` is the denial by the key's bucket, if any. `renewsInMs` is 0 unless an allowance denies. */
-export function denialFields(
-  quota: string,
+/** `rates` is the denial by the key's bucket, if any. `renewsInMs` is 0 unless an allowance denies. */
+export function countedDenial(
+  item: TakeItem,
   all: readonly LimitState[],
   rates: Exceeded | null,
   renewsInMs: number,
-): readonly unknown[] {
+): Denial {
+  const { quota } = item
   const { remaining, limit, resetMs, windowMs, limits } = keyStateOf(all)
   // A pause or a block takes precedence, and has a retry time of its own.
-  if (rates?.reason) return EXCEEDED.encode({ ...rates, limit, windowMs, limits })
+  if (rates?.reason) return { outcome: 'denied', reply: { ...rates, limit, windowMs, limits }, item }
   const shortage = describeShortage(quota, all)
   const detail = shortage === null ? rates!.detail : `${shortage}; nothing was taken`
   const retryAfterMs = Math.max(rates?.retryAfterMs ?? 0, renewsInMs)
   const bucket = { remaining, limit, resetMs: Math.max(resetMs, retryAfterMs) }
-  return EXCEEDED.encode({ detail, retryAfterMs, ...bucket, quota, windowMs, limits })
+  return { outcome: 'denied', reply: { detail, retryAfterMs, ...bucket, quota, windowMs, limits }, item }
 }

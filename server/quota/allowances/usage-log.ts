@@ -12,6 +12,7 @@ import {
   type UsageAdjust,
   type UsageItem,
   type UsageOutcome,
+  type UsageReverse,
   type UsageTake,
 } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
@@ -65,7 +66,7 @@ export class UsageLog implements Recipient {
   }
 
   /** Whether usage is counted for the item's key. */
-  counts(item: TakeItem): boolean {
+  readonly counts = (item: TakeItem): boolean => {
     const view = item.key === null ? null : this.#replica.state.quota(item.quota)
     return view !== null && periodsOf(view.spec).length > 0 && resolveKeyOverride(this.#replica, item).key !== null
   }
@@ -111,7 +112,7 @@ export class UsageLog implements Recipient {
   }
 
   /** `done` may be called during this call. Its replies are flushed afterward. */
-  submit(command: UsageTake | UsageAdjust, deadlineMs: number, done: Done): void {
+  submit(command: UsageTake | UsageAdjust | UsageReverse, deadlineMs: number, done: Done): void {
     if (this.#inFlight.current.size >= L.usageCommandsMax) {
       done(LOG_FULL)
       return

@@ -34,6 +34,9 @@ export class KeyAccount implements TokenBalance {
   unused = 0
   waiting = 0
   exhaustedUntilMs = 0
+  wasShort = false
+  /** The leader's last response was that this member has another version of the quota. */
+  isOutdated = false
   /** Tokens left in the leader's bucket, as of its last response. */
   #leaderRemaining = 0
   #updatedMs = Number.NEGATIVE_INFINITY
@@ -73,6 +76,7 @@ export class KeyAccount implements TokenBalance {
     if (this.free > 0 && nowMs >= this.#heldUntilMs) {
       this.unused += this.free
       this.free = 0
+      this.wasShort = false
     }
     return this.free
   }
@@ -93,8 +97,12 @@ export class KeyAccount implements TokenBalance {
   }
 
   /** Applies the leader's result. If the key is exhausted, the leader is not asked again for at least `backoffMs`. */
-  applyResult({ granted, retryAfterMs, remaining, fullMs, rates }: KeyResult, backoffMs: number, nowMs: number): void {
+  applyResult(result: KeyResult, backoffMs: number, nowMs: number): void {
+    const { granted, retryAfterMs, remaining, fullMs, rates, refusal } = result
+    this.isOutdated = refusal === 'outdated'
+    if (this.isOutdated) return
     this.freeAt(nowMs)
+    this.wasShort = retryAfterMs > 0
     this.free += granted
     this.#leaderRemaining = remaining
     this.#updatedMs = nowMs

@@ -11,6 +11,7 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
+import { mayAnswerFrom } from '../freshness.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
 import type { RateStates } from '../rate-states.js'
@@ -20,6 +21,7 @@ import { KeyAccount } from './key-account.js'
 import { KeyAccounts } from './key-accounts.js'
 import { LeaderRequests, peekRequest } from './leader-requests.js'
 import { decodeKeyMessage, KEY_MESSAGE, type KeyMessage } from './messages.js'
+import { uncountedVersionOf } from './plans.js'
 import { FirstSync } from './replication/first-sync.js'
 import { PeriodicSync } from './replication/periodic-sync.js'
 import { BucketStore, type KeyResult } from './store/bucket-store.js'
@@ -103,11 +105,11 @@ export class KeyedLimiter {
 
   /** Reads a key's bucket on the leader. `done` receives null if the leader does not respond in time. */
   peek(view: QuotaView, item: TakeItem, nowMs: number, done: (result: KeyResult | null) => void): void {
-    if (this.#deps.replica.leads) {
+    if (this.#decides(nowMs)) {
       done(this.waiters.queues.take(view, item.key!, peekRequest(item), nowMs))
       return
     }
-    this.#requests.peek({ item, sinceMs: nowMs, done })
+    this.#requests.peek({ item, version: uncountedVersionOf(view), sinceMs: nowMs, done })
     this.scheduleSend()
   }
 
@@ -181,12 +183,12 @@ export class KeyedLimiter {
 
   /** Whether this member's buckets are the ones to charge. */
   #decides(nowMs: number): boolean {
-    const { replica } = this.#deps
-    return replica.leads && !replica.mayBeDeposed(nowMs)
+    return mayAnswerFrom('buckets', this.#deps.replica, nowMs)
   }
 
   /** Serves the requests that were waiting for a leader when this member became it. */
   #serveAsLeader(nowMs: number): void {
+    this.#requests.servePeeks(nowMs)
     const seq = this.#requests.fetchAllLocally(this.#deps.pending, nowMs)
     if (seq !== 0) this.#deps.onResults(seq)
   }

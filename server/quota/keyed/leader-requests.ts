@@ -7,6 +7,7 @@
 import { LIMITS, type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
+import { mayAnswerFrom } from '../freshness.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { AWAITING, type PendingTokenRequests } from '../pending-requests.js'
 import { suspensionOf } from '../suspensions.js'
@@ -19,12 +20,15 @@ import {
   type KeyResponseMessage,
   type NamedKeyRequest,
 } from './messages.js'
+import { lacksAllowances, uncountedVersionOf } from './plans.js'
 import type { KeyResult } from './store/bucket-store.js'
-import type { LeaderQueues } from './waiting/leader-queues.js'
+import { type LeaderQueues, OUTDATED_KEY } from './waiting/leader-queues.js'
 
 /** A read of a key's bucket that takes nothing. */
 export interface Peek {
   readonly item: TakeItem
+  /** See `NamedKeyRequest.version`. */
+  readonly version: number
   readonly sinceMs: number
   readonly done: (result: KeyResult | null) => void
 }
@@ -48,7 +52,6 @@ interface CachedResponse {
 /** Upper bound of the random initial sequence number. */
 const INITIAL_SEQ_MAX = 2 ** 40
 const ignoreResult = (): void => {}
-const NO_GRANT: KeyResult = { granted: 0, retryAfterMs: L.keyBackoffMs, remaining: 0, fullMs: 0, limit: 0 }
 
 /** A request for no tokens, whose result reports when the item's cost will be available. */
 export const peekRequest = ({ quota, key, cost, plan }: TakeItem): NamedKeyRequest => ({
@@ -108,9 +111,16 @@ export class LeaderRequests {
     this.#seq = seq
     for (const [account, { least, wanted }] of demands) {
       const lacking = wanted - account.freeAt(nowMs)
+      account.isOutdated = false
       if (lacking > 0) this.fetchLocally(account, Math.min(least, lacking), lacking, nowMs)
     }
     return seq
+  }
+
+  /** On the leader, answers the peeks that were waiting for one. */
+  servePeeks(nowMs: number): void {
+    for (const { item, version, done } of this.#peeks.splice(0))
+      done(this.#serve({ ...peekRequest(item), version }, nowMs))
   }
 
   /** Sends the unsent takes, returns and peeks, unless a request is in flight. Sets `keySeq` on those takes. */
@@ -137,9 +147,17 @@ export class LeaderRequests {
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
       account.unused = 0
       this.#accounts.returning.delete(account)
-      return { quota, key, least: Math.min(least, lacking), wanted: lacking, returned, plan }
+      return {
+        quota,
+        key,
+        least: Math.min(least, lacking),
+        wanted: lacking,
+        returned,
+        plan,
+        version: uncountedVersionOf(account.view),
+      }
     })
-    for (const { item } of peeks) requests.push(peekRequest(item))
+    for (const { item, version } of peeks) requests.push({ ...peekRequest(item), version })
     this.#seq = seq
     const message = encodeKeyMessage({ kind: KEY_MESSAGE.request, seq, requests })
     this.#inFlight = { seq, to, message, sentMs: nowMs, accounts: [...demands.keys()], peeks }
@@ -149,7 +167,7 @@ export class LeaderRequests {
 
   /** Serves a follower's request. Ignores it unless this member knows that it is the leader. */
   handleRequest(from: PeerId, { seq, requests }: KeyRequestMessage, nowMs: number): void {
-    if (!this.#replica.leads || this.#replica.mayBeDeposed(nowMs)) return
+    if (!mayAnswerFrom('buckets', this.#replica, nowMs)) return
     const cached = this.#lastResponses.get(from)
     if (cached?.seq === seq) {
       this.#replica.sendToPeer(from, cached.message)
@@ -192,15 +210,16 @@ export class LeaderRequests {
     }
   }
 
-  /** Also enforces pauses and blocks, which the follower may not have applied yet. */
+  /** Also enforces pauses, blocks and new allowances, which the follower may not have applied yet. */
   #serve(request: NamedKeyRequest, nowMs: number): KeyResult {
     const { quota, key } = request
     const view = this.#replica.state.quota(quota)
-    if (view?.spec.perKey !== true) return NO_GRANT
+    if (view?.spec.perKey !== true) return OUTDATED_KEY
     const suspension = suspensionOf(this.#replica, [{ quota, key, cost: 1 }], nowMs)
-    if (suspension === null) return this.#queues.take(view, key, request, nowMs)
+    const isOutdated = lacksAllowances(view, request.version)
+    if (suspension === null && !isOutdated) return this.#queues.take(view, key, request, nowMs)
     const refunded = this.#queues.take(view, key, { ...request, least: 0, wanted: 0 }, nowMs)
-    return { ...refunded, remaining: 0, retryAfterMs: suspension.retryAfterMs }
+    return suspension === null ? OUTDATED_KEY : { ...refunded, remaining: 0, retryAfterMs: suspension.retryAfterMs }
   }
 
   #expirePeeks(nowMs: number): void {

@@ -3,8 +3,8 @@
  * array that starts with its kind. Any message may be lost. Decoders ignore extra trailing fields. `n × (...)` is a
  * count followed by that many groups of fields. Kinds 5 to 12 require format 3, and later ones format 5.
  *
- *   request      [1, seq, n × (quota, key, least, wanted, returned, plan or 0)]
- *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n, rates]
+ *   request      [1, seq, n × (quota, key, least, wanted, returned, plan or 0), n × version]
+ *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n, rates, refusals]
  *   topKeys      [4, errorPerS, n × (quota, ratePerS), n × (index of the quota, key, ratePerS)]
  *   buckets      [5, secret, quota, version, width, rows, and with details: plans, kept]: changed buckets, see BucketRows
  *   adjust       [6, n × (number, quota, key, tokens, request), then, if any names one: true, each plan or 0]
@@ -14,11 +14,12 @@
  *   resync       [10]: requests a full sync in a new round
  *   versionQuery [11]: a new leader asks for the version of a member's copy
  *   version      [12, copyVersion]: the response
- *   wait         [13, stream, seq, ack, nowMs, ping, n × (the fields of a request, id, sinceMs, untilMs)]
- *   waited       [14, stream, seq, ack, n × (id, granted, retryAfterMs, remaining, fullMs, limit), rates]
+ *   wait         [13, stream, seq, ack, nowMs, ping, n × (the fields of a request, id, sinceMs, untilMs), n × version]
+ *   waited       [14, stream, seq, ack, n × (id, granted, retryAfterMs, remaining, fullMs, limit), rates, refusals]
  *
  * `rates` is n × (perMs, limit, windowMs, remaining, resetMs) for each result. It is omitted if no result's limit has
- * several rates, and by older versions.
+ * several rates, and by older versions. `refusals` is `true` and an index into REFUSALS for each result, and is omitted
+ * if there is none. Versions before format 6 send neither `version` nor `refusals`.
  */
 import {
   checkBoolean,
@@ -63,6 +64,8 @@ export const KEY_MESSAGE = {
 export interface NamedKeyRequest extends KeyRequest {
   readonly quota: string
   readonly key: string
+  /** The quota's version at the sender, if it has no allowances there. Otherwise 0. */
+  readonly version?: number
 }
 
 export interface KeyRequestMessage {
@@ -178,6 +181,8 @@ export type KeyMessage =
   | WaitedMessage
   | ReplicationMessage
 
+const REFUSALS = [undefined, 'outdated', 'full'] as const
+
 const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
 
 export function encodeKeyMessage(message: KeyMessage): Uint8Array {
@@ -190,7 +195,11 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
   switch (f[0]) {
     case KEY_MESSAGE.request: {
       const requests = decodeRows(f, 2, 6, L.keyBatchMax, (at) => requestAt(f, at))
-      return { kind: KEY_MESSAGE.request, seq: checkNatural(f[1], 'seq'), requests }
+      return {
+        kind: KEY_MESSAGE.request,
+        seq: checkNatural(f[1], 'seq'),
+        requests: withVersions(requests, f, 3 + 6 * requests.length),
+      }
     }
     case KEY_MESSAGE.response: {
       const fullsAt = 3 + 3 * Number(f[2])
@@ -205,7 +214,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
       return {
         kind: KEY_MESSAGE.response,
         seq: checkNatural(f[1], 'seq'),
-        results: withRates(results, f, 3 + 5 * results.length),
+        results: withRefusals(withRates(results, f, 3 + 5 * results.length), f),
       }
     }
     case KEY_MESSAGE.wait: {
@@ -215,7 +224,12 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         sinceMs: timeAt(f, at + 7),
         untilMs: timeAt(f, at + 8),
       }))
-      return { kind: KEY_MESSAGE.wait, ...batchOf(f, rows), nowMs: timeAt(f, 4), ping: checkBoolean(f[5], 'ping') }
+      return {
+        kind: KEY_MESSAGE.wait,
+        ...batchOf(f, withVersions(rows, f, 7 + 9 * rows.length)),
+        nowMs: timeAt(f, 4),
+        ping: checkBoolean(f[5], 'ping'),
+      }
     }
     case KEY_MESSAGE.waited: {
       const rows = decodeRows(f, 4, 6, L.keyBatchMax, (at) => ({
@@ -226,7 +240,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         fullMs: checkNatural(f[at + 4], 'fullMs'),
         limit: checkNatural(f[at + 5], 'limit'),
       }))
-      return { kind: KEY_MESSAGE.waited, ...batchOf(f, withRates(rows, f, 5 + 6 * rows.length)) }
+      return { kind: KEY_MESSAGE.waited, ...batchOf(f, withRefusals(withRates(rows, f, 5 + 6 * rows.length), f)) }
     }
     case KEY_MESSAGE.buckets:
       return decodeBuckets(f)
@@ -273,22 +287,22 @@ function toFields(m: KeyMessage): readonly unknown[] {
       f.push(m.seq, m.requests.length)
       for (const { quota, key, least, wanted, returned, plan } of m.requests)
         f.push(quota, key, least, wanted, returned, plan ?? 0)
-      return f
+      return appendVersions(f, m.requests)
     case KEY_MESSAGE.response:
       f.push(m.seq, m.results.length)
       for (const { granted, retryAfterMs, remaining } of m.results) f.push(granted, retryAfterMs, remaining)
       for (const { fullMs, limit } of m.results) f.push(fullMs, limit)
-      return appendRates(f, m.results)
+      return appendRefusals(appendRates(f, m.results), m.results)
     case KEY_MESSAGE.wait:
       f.push(m.stream, m.seq, m.ack, m.nowMs, m.ping, m.rows.length)
       for (const { quota, key, least, wanted, returned, plan, id, sinceMs, untilMs } of m.rows)
         f.push(quota, key, least, wanted, returned, plan ?? 0, id, sinceMs, untilMs)
-      return f
+      return appendVersions(f, m.rows)
     case KEY_MESSAGE.waited:
       f.push(m.stream, m.seq, m.ack, m.rows.length)
       for (const { id, granted, retryAfterMs, remaining, fullMs, limit } of m.rows)
         f.push(id, granted, retryAfterMs, remaining, fullMs, limit)
-      return appendRates(f, m.rows)
+      return appendRefusals(appendRates(f, m.rows), m.rows)
     case KEY_MESSAGE.legacyList:
     case KEY_MESSAGE.resync:
     case KEY_MESSAGE.versionQuery:
@@ -328,7 +342,33 @@ function toFields(m: KeyMessage): readonly unknown[] {
   }
 }
 
-function appendRates(f: unknown[], results: readonly { readonly rates?: RateStates }[]): readonly unknown[] {
+function appendVersions(f: unknown[], requests: readonly NamedKeyRequest[]): readonly unknown[] {
+  if (requests.some(({ version }) => version)) for (const { version = 0 } of requests) f.push(version)
+  return f
+}
+
+function withVersions<T extends object>(requests: readonly T[], f: readonly unknown[], from: number): readonly T[] {
+  for (const [at, request] of requests.entries())
+    if (typeof f[from + at] === 'number') Object.assign(request, { version: checkNatural(f[from + at], 'version') })
+  return requests
+}
+
+function appendRefusals(f: unknown[], results: readonly KeyResult[]): readonly unknown[] {
+  if (results.some(({ refusal }) => refusal)) f.push(true, ...results.map(({ refusal }) => REFUSALS.indexOf(refusal)))
+  return f
+}
+
+/** No earlier field of a message with results is a boolean. */
+function withRefusals<T>(results: readonly T[], f: readonly unknown[]): readonly T[] {
+  const from = f.indexOf(true) + 1
+  if (from === 0) return results
+  return results.map((result, at) => {
+    const refusal = REFUSALS[checkNatural(f[from + at] ?? 0, 'refusal')]
+    return refusal === undefined ? result : { ...result, refusal }
+  })
+}
+
+function appendRates(f: unknown[], results: readonly { readonly rates?: RateStates }[]): unknown[] {
   if (results.every(({ rates }) => rates === undefined)) return f
   for (const { rates = [] } of results) {
     f.push(rates.length)

@@ -1,5 +1,5 @@
 /** Resolves the limit that applies to a key: a plan of its quota, or another quota that the key is mapped to. */
-import { planOf, type QuotaSpec, type QuotaView, type TakeItem } from '@leasehold/protocol'
+import { periodsOf, planOf, type QuotaSpec, type QuotaView, type TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 
 // Specs are immutable, so they can be cache keys.
@@ -34,6 +34,16 @@ export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
   if (quota !== undefined) return { quota, cost: item.cost, key: null }
   const plan = state.keyPlan(item.quota, item.key)
   return plan === null ? item : { ...item, plan }
+}
+
+/** What a member tells the leader with a request: the quota's version if it has no allowances, and otherwise 0. */
+export function uncountedVersionOf({ spec, version }: QuotaView): number {
+  return periodsOf(spec).length === 0 ? version : 0
+}
+
+/** Whether the sender of `version` does not know that the quota has gained allowances. The log detects any other change. */
+export function lacksAllowances(view: QuotaView, version = 0): boolean {
+  return version > 0 && version < view.version && periodsOf(view.spec).length > 0
 }
 
 function mappedKeys(spec: QuotaSpec): ReadonlyMap<string, string> {

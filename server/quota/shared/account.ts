@@ -2,7 +2,7 @@
  * A member's tokens of one shared quota, and its estimate of their demand. Each token of the member's allotment is in
  * exactly one state:
  *
- *   drawn = free + assigned to a queued client + held by clients + spent + returned
+ *   drawn = free + assigned to a queued client + held by clients + held for a commit + spent + returned
  *
  * Only tokens that can no longer be spent are reported as spent or returned. Those that remain when the allotment
  * expires count as spent.
@@ -20,7 +20,7 @@ import {
 import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { ClientAllotment } from './client-allotments.js'
-import type { TokenBalance } from './token-balance.js'
+import type { Hold, TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
 /** A bucket with a burst of at most this is reported on a shorter cycle. */
@@ -49,6 +49,10 @@ export class Account implements TokenBalance {
   readonly clients = new Set<ClientAllotment>()
   /** The sessions that have had a reply, and so know that they can join the queue. */
   readonly repliedSessions = new WeakSet<object>()
+  /** How often the allotment has expired. */
+  #expirations = 0
+  /** The last draw found no such shared quota. */
+  isGone = false
   #reportedSpent = 0
   #reportedReturned = 0
   /** Tokens that the cluster had left to draw, as of the last draw. */
@@ -111,6 +115,10 @@ export class Account implements TokenBalance {
     return this.free + this.available
   }
 
+  get wasShort(): boolean {
+    return this.exhaustedUntilMs > 0 || this.isGone
+  }
+
   /** Records a request, whether or not it is admitted. `least` is the smallest grant that would be useful to it. */
   recordDemand(tokens: number, least: number, nowMs: number): void {
     this.#requested += tokens
@@ -154,10 +162,28 @@ export class Account implements TokenBalance {
     this.#assertBalance()
   }
 
+  hold(tokens: number, nowMs: number): Hold {
+    this.free -= tokens
+    this.usedMs = nowMs
+    this.#assertBalance()
+    const expirations = this.#expirations
+    const isValid = (atMs: number): boolean => {
+      this.freeAt(atMs)
+      return expirations === this.#expirations
+    }
+    const end = (how: 'spent' | 'free', atMs: number): void => {
+      if (isValid(atMs)) this[how] += tokens
+      if (how === 'free') this.queue.wake()
+      this.#assertBalance()
+    }
+    return { isValid, end }
+  }
+
   /** Expires the allotment. By the member's clock this happens before it does in the state machine. */
   expire(): void {
     for (const client of this.clients) client.expired = true
     this.clients.clear()
+    this.#expirations++
     this.queue.expire()
     // Clients may have spent what they did not report, so the rest counts as spent, as it will in the state machine.
     this.spent = this.drawn - this.returned
@@ -170,6 +196,7 @@ export class Account implements TokenBalance {
     // A queued take's shortfall must not cause smaller requests to be denied.
     const retryAfterMs = this.queue.drawing ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
     this.#contended = contended
+    this.isGone = outcome.version === 0
     this.sentMs = sentMs
     this.available = available
     this.#flows = flows

@@ -22,7 +22,7 @@ export interface DrawDemands {
 /** Collects demands up to the limits of a draw. Tokens that are already free on this member are not requested. */
 export function collectDemands(
   queued: Iterable<Account>,
-  requests: readonly TokenRequest[],
+  requests: Iterable<TokenRequest>,
   accounts: Iterable<Account>,
   members: number,
   nowMs: number,

@@ -5,7 +5,7 @@
 import { LIMITS } from '@leasehold/protocol'
 import { type Dispenser, shareEqually } from '../dispenser.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { TokenRequest } from '../pending-requests.js'
+import type { DrawTokens, TokenRequest } from '../pending-requests.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
 import type { Waiter } from './wait-queue.js'
@@ -21,9 +21,9 @@ export class QueueService {
     this.#validator = validator
   }
 
-  join(account: Account, request: TokenRequest, waitMs: number, nowMs: number): void {
+  join(account: Account, request: DrawTokens, waitMs: number, nowMs: number): void {
     const { queue } = account
-    this.#replyToHeld(queue.get(request.session!), nowMs)
+    this.#replyToHeld(queue.get(request.session), nowMs)
     const waiter = queue.join(request, waitMs, nowMs)
     this.accounts.add(account)
     if (waiter.assigned > 0) this.#deliver(account, waiter, account.waiting > 0 ? 0 : account.free, nowMs)
@@ -73,7 +73,7 @@ export class QueueService {
   }
 
   /** Removes the clients from the queues of `accounts`, and calls `reject` for each held request. */
-  clear(reject: (request: TokenRequest) => void, accounts: Iterable<Account> = this.accounts): void {
+  clear(reject: (request: DrawTokens) => void, accounts: Iterable<Account> = this.accounts): void {
     for (const { queue } of accounts) {
       for (const waiter of queue.all()) {
         if (waiter.spend === undefined) queue.leave(waiter)

@@ -12,7 +12,7 @@ import { QUOTA_LIMITS as L } from '../limits.js'
 import {
   AWAITING,
   type Need,
-  newTokenRequest,
+  newDrawTokens,
   type PendingTokenRequests,
   type TokenRequest,
 } from '../pending-requests.js'
@@ -21,12 +21,13 @@ import { type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
 import { PauseNotifier } from '../suspensions.js'
 import { Account } from './account.js'
 import { Accounts, chainOf } from './accounts.js'
+import { CallerQueues, type CallerQueuesDeps } from './caller-queues.js'
+import type { ClientWaits } from './client-waits.js'
 import { collectDemands } from './demands.js'
 import { QueueService } from './queue-service.js'
-import { WaitingTakes, type WaitingTakesDeps } from './waiting-takes.js'
 
-/** The parts and methods of MemberQuotas that serve both kinds of quota. */
-interface SharedLimiterDeps extends WaitingTakesDeps {
+/** The parts and methods of Rates that serve both kinds of quota. */
+interface SharedLimiterDeps extends CallerQueuesDeps {
   readonly pending: PendingTokenRequests
   readonly activity: QuotaActivity
   startTicking(): void
@@ -37,11 +38,13 @@ interface SharedLimiterDeps extends WaitingTakesDeps {
 export class SharedLimiter {
   readonly accounts: Accounts
   readonly queues: QueueService
-  readonly takes: WaitingTakes
+  readonly callers: CallerQueues
+  readonly inClients: ClientWaits
   draining = false
   closed = false
   readonly #deps: SharedLimiterDeps
   readonly #pauseNotifier: PauseNotifier
+  readonly #sessions = new WeakSet<object>()
   readonly #unsubscribe: () => void
   /** The sequence number of the draw in flight, or 0 if there is none. */
   #drawSeq = 0
@@ -58,9 +61,14 @@ export class SharedLimiter {
     this.#deps = deps
     this.accounts = new Accounts(deps.replica)
     this.queues = new QueueService(deps.dispenser, deps.validator)
-    this.takes = new WaitingTakes(deps, this)
+    this.callers = new CallerQueues(deps, this)
+    this.inClients = deps.dispenser.inClients
     this.#pauseNotifier = new PauseNotifier(deps.replica)
     this.#unsubscribe = deps.replica.onDrawn((drawn) => this.#handleDrawn(drawn))
+  }
+
+  hasDrawn(session: object): boolean {
+    return this.#sessions.has(session)
   }
 
   /** Handles a client's validated draw. If its cost is `tooLarge`, it gets an empty grant. */
@@ -82,11 +90,13 @@ export class SharedLimiter {
     // The client has dropped this allotment, and would mistake its cumulative counts for new tokens.
     else if (allotment !== null && allotment.granted === allotment.spent + allotment.returned) allotment.expired = true
     this.#deps.startTicking()
+    this.#sessions.add(session)
     this.#pauseNotifier.track(quota, session, nowMs)
+    this.inClients.record(session, request, nowMs)
     const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
     const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
     const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
-    const pending = newTokenRequest([need], target, deadlineMs, nowMs, session)
+    const pending = newDrawTokens(need, session, target, deadlineMs, nowMs)
     if (this.#deps.replyIfSuspended(pending, nowMs)) return
     const empty = need.tokens === 0 || tooLarge
     const shouldQueue = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
@@ -254,15 +264,15 @@ export class SharedLimiter {
       account.applyDraw(outcome, this.#deps.replica.state.flowsOf(outcome.quota), this.#drawSentMs, endMs, nowMs)
     }
     this.#deps.dropSuspended(nowMs)
-    this.takes.review(nowMs)
-    const batch = this.#deps.pending.all.filter((pending) => pending.drawSeq === seq)
+    this.callers.review(nowMs)
+    const batch = [...this.#deps.pending.all].filter((pending) => pending.drawSeq === seq)
     for (const pending of batch) pending.awaiting &= ~AWAITING.draw
     for (const { quota } of outcomes) {
       const account = this.accounts.get(quota)
       if (account !== undefined && this.queues.accounts.has(account)) this.queues.serve(account, batch, nowMs)
     }
     this.#deps.dispenser.distribute(this.#deps.pending, batch, nowMs)
-    this.takes.afterDraw(nowMs)
+    this.callers.afterDraw(nowMs)
   }
 
   /**
@@ -281,11 +291,13 @@ export class SharedLimiter {
   /** Returns idle tokens and sends the draws that are due. Returns whether more ticks are needed. */
   tick(nowMs: number): boolean {
     this.#pauseNotifier.tick(nowMs)
-    let active = this.#drawSeq !== 0 || this.#pauseNotifier.isActive || this.takes.isActive
+    let active =
+      this.inClients.tick(nowMs) || this.#drawSeq !== 0 || this.#pauseNotifier.isActive || this.callers.isActive
     for (const account of this.accounts.all()) {
       account.updateDemand(nowMs)
       const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
-      if (nowMs - account.usedMs >= idleMs && account.freeAt(nowMs) > 0) account.returnFree()
+      // The draw in flight may count on them.
+      if (nowMs - account.usedMs >= idleMs && account.waiting === 0 && account.freeAt(nowMs) > 0) account.returnFree()
       if (account.isActive(nowMs)) active = true
       else this.accounts.remove(account)
     }
@@ -315,7 +327,6 @@ export class SharedLimiter {
   /** Rejects the queued draws, returns all free tokens, and waits until `untilMs` for the last reports to commit. */
   async close(untilMs: number, nowMs: number): Promise<void> {
     this.draining = true
-    this.#deps.replies.batch(() => this.takes.close(nowMs))
     this.queues.clear((pending) => this.#deps.replies.reject(pending.target, SHUTTING_DOWN))
     for (const account of this.accounts.all()) if (account.freeAt(nowMs) > 0) account.returnFree()
     const mustReport = () => this.#drawSeq !== 0 || [...this.accounts.all()].some((account) => account.unreported)

@@ -1,6 +1,14 @@
 /** Tokens that this member may spend: of a shared quota (Account), or of one key of a per-key quota (KeyAccount). */
 import type { QuotaView } from '@leasehold/protocol'
 
+/** Shared tokens that a take has, but that are not spent until its usage commits. */
+export interface Hold {
+  /** False once their allotment has expired. They then count as spent. */
+  isValid(nowMs: number): boolean
+  /** Spends them, or makes them free again. Call once. */
+  end(how: 'spent' | 'free', nowMs: number): void
+}
+
 export interface TokenBalance {
   /** The quota's name. */
   readonly name: string
@@ -16,6 +24,8 @@ export interface TokenBalance {
   nextMs?(nowMs: number): number
   /** Time until the bucket is full, if that cannot be derived from `remaining`: a key may be in debt. */
   fullInMs?(nowMs: number): number
+  /** Whether the last response explains a lack of free tokens. If not, asking again may get them. */
+  readonly wasShort: boolean
   /** Number of pending requests that need tokens from it. */
   waiting: number
   /** Expires tokens that were held too long, and returns how many may be spent now. */

@@ -1,12 +1,12 @@
 /**
  * The clients of one member that wait for tokens of one quota, oldest first. Each client has one place, for its oldest
- * take, and keeps it between requests. So has each caller whose takes wait at the member (waiting-takes.ts). The queue
+ * take, and keeps it between requests. So has each caller whose takes wait at the member (caller-queues.ts). The queue
  * assigns free tokens to waiters, and computes when a draw is due.
  */
 
 import type { Bandwidth } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { TokenRequest } from '../pending-requests.js'
+import type { DrawTokens } from '../pending-requests.js'
 
 /** The part of an Account that its queue uses. */
 interface QueueAccount {
@@ -33,7 +33,7 @@ export interface Waiter {
   /** Tokens moved here from Account.free: `cost` or 0. */
   assigned: number
   /** The request that the member holds; null between two requests. */
-  request: TokenRequest | null
+  request: DrawTokens | null
   /** If a request is held, when to reply to it even without tokens. Otherwise, when the waiter loses its place. */
   untilMs: number
   /** How many waiters were ahead of it at the last draw. */
@@ -90,8 +90,8 @@ export class WaitQueue {
   }
 
   /** Appends the request's client, or updates its place. Its previous request must have been answered. */
-  join(request: TokenRequest, waitMs: number, nowMs: number): Waiter {
-    const session = request.session!
+  join(request: DrawTokens, waitMs: number, nowMs: number): Waiter {
+    const session = request.session
     const { tokens, least } = request.needs[0]!
     // Reply promptly to a first request, so the client learns of the exhaustion before a short timeout fires.
     const untilMs = this.#waiters.has(session) ? nowMs + Math.min(L.holdMs, waitMs) : nowMs

@@ -103,6 +103,7 @@ function addsRows(state: AppliedState, command: GrowingCommand): boolean {
       return command.anchor !== null && state.keyAnchor(command.name, command.key) === null
     case OP.usageTake:
     case OP.usageAdjust:
+    case OP.usageReverse:
       return false // Usage has a budget of its own.
     case OP.keyBlock:
       return command.durationMs > 0 && state.blockedMs(command.name, command.key) === 0

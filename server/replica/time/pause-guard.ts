@@ -2,7 +2,7 @@
  * Detects that a leader's process has been paused for long enough to be replaced. Election timeouts do not count a
  * pause, so such a leader steps down only when it reads its peers' messages, which may come after the clients' requests.
  */
-import type { ReplicatedLog } from '../../log/index.js'
+import { ELECTION_TIMEOUT_MS, LOG_LIMITS, type ReplicatedLog } from '../../log/index.js'
 
 export class PauseGuard {
   readonly #log: ReplicatedLog
@@ -13,7 +13,8 @@ export class PauseGuard {
 
   constructor(log: ReplicatedLog, nowMs: number) {
     this.#log = log
-    this.#pauseMs = log.electionTimeoutMs
+    // Another member may have the shortest timeout. The last heartbeat may have been sent before the last tick.
+    this.#pauseMs = Math.min(ELECTION_TIMEOUT_MS.min, log.electionTimeoutMs - LOG_LIMITS.tickMs)
     this.#tickedMs = nowMs
   }
 

@@ -19,6 +19,7 @@ import {
 import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../../http/support/fake-quota-service.js'
 import { FakeReplica } from '../../http/support/fake-replica.js'
+import { decisionOf } from '../../support/decisions.js'
 import { listenOnFreePort } from '../../support/listen.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../../support/process.js'
@@ -332,7 +333,11 @@ t.test('quota list, top and get show recent denials', async (t) => {
   replica.state.quotas.set('api', { name: 'api', version: 1, spec: KEYED, available: 0, outstanding: 0 })
   const take = { mode: TAKE.all, items: [{ quota: 'api', key: 'acme', cost: 1 }] }
   for (const code of [OK, ERRORS.QUOTA_EXCEEDED.wire, ERRORS.QUOTA_EXCEEDED.wire])
-    service.activity.countReply(take, code, [], realClock.monotonicMs())
+    service.activity.countDecision(
+      take,
+      decisionOf({ code, fields: code === OK ? [1, 0, 1, 0, 'key'] : ['', 1, 0, 1, 1] }, take.items[0]!),
+      realClock.monotonicMs(),
+    )
   t.match((await text('top', 'api', '--order', 'denied')).out, /\n0\.0 +0\.0 +2 +0 +- +acme\n$/)
   t.match((await text('list', '--order', 'denied')).out, /^NAME +DENIED +WOULD-DENY +ADMITTED.*\napi +2 +0 +1 /)
   t.match((await text('get', 'api')).out, /\ntakes +1 admitted and 2 denied in the last 5 minutes\n$/)

@@ -1,6 +1,7 @@
 import { checkQuotaSpec, ERRORS, OP, ProtocolError, type QuotaView } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
 import t, { containing } from '#tap'
+import { decisionOf } from '../../support/decisions.js'
 import { serve } from '../../support/member.js'
 import { exchange, request } from '../../support/raw-http.js'
 import { realClock } from '../../support/real.js'
@@ -112,7 +113,15 @@ t.test('a take returns the bucket state and RateLimit headers', async (t) => {
   replica.state.quotas.set('api/search', view('api/search'))
   const taken = await api('POST', `${URL}/take`, { cost: 1 })
   t.equal(taken.status, 200)
-  t.same(taken.body, { admitted: true, taken: 1, remaining: 199, limit: 200, resetMs: 10, how: 'exact' })
+  t.same(taken.body, {
+    admitted: true,
+    taken: 1,
+    remaining: 199,
+    limit: 200,
+    resetMs: 10,
+    how: 'exact',
+    whenUnavailable: 'deny',
+  })
   t.equal(taken.headers.get('ratelimit'), '"api/search";r=199;t=1')
   t.equal(taken.headers.get('ratelimit-policy'), '"api/search";q=200;w=2')
   t.equal(taken.headers.get('retry-after'), null)
@@ -225,7 +234,15 @@ t.test('quota routes accept and return MessagePack', async (t) => {
   }
   const type = 'application/msgpack'
   t.match(await send('PUT', URL, BODY), { status: 200, type, body: { name: 'api/search', version: 3, ...FULL_SPEC } })
-  const taken = { admitted: true, taken: 4, remaining: 196, limit: 200, resetMs: 40, how: 'exact' }
+  const taken = {
+    admitted: true,
+    taken: 4,
+    remaining: 196,
+    limit: 200,
+    resetMs: 40,
+    how: 'exact',
+    whenUnavailable: 'deny',
+  }
   t.same(await send('POST', `${URL}/take`, { cost: 4 }), { status: 200, type, body: taken })
   quotaService.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['no', 5, 0, 200, 9] })
   t.match(await send('POST', `${URL}/take`, { cost: 4 }), {
@@ -290,8 +307,8 @@ t.test('each take is counted once, and one in flight at shutdown is still answer
   })
   await until(() => quotaService.takes.length === 3)
   const closing = served.app.close()
-  const { to, id, attempt } = quotaService.takes.at(-1)!
-  to.reply(id, attempt, 0, [1, 1, 2, 10, 'exact'])
+  const { request, to, id, attempt } = quotaService.takes.at(-1)!
+  to.decide(id, attempt, decisionOf({ code: 0, fields: [1, 1, 2, 10, 'exact'] }, request.items[0]!))
   to.flush()
   t.equal((await inFlight).status, 200, 'the admitted take is answered')
   await closing

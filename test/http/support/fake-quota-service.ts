@@ -1,14 +1,15 @@
 /** A scripted quota service. It replies on the next event-loop iteration, or leaves the reply to the test. */
 import { type KeyChange, OK, type Reply, type TakeRequest } from '@leasehold/protocol'
 import type { IntakeOptions } from '@leasehold/server/intake'
-import { QuotaActivity } from '@leasehold/server/quota'
+import { QuotaActivity, type TakeRecipient } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
+import { decisionOf } from '../../support/decisions.js'
 
 type QuotaService = NonNullable<IntakeOptions['quotas']>
 
 export interface RecordedTake {
   readonly request: TakeRequest
-  readonly to: Recipient
+  readonly to: TakeRecipient
   readonly id: number
   readonly attempt: number
   readonly deadlineMs: number
@@ -25,12 +26,12 @@ export class FakeQuotaService implements QuotaService {
   }
   top: QuotaService['top'] = () => ({ keys: [], totalPerS: 0 })
 
-  take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
+  take(request: TakeRequest, to: TakeRecipient, id: number, attempt: number, deadlineMs: number): void {
     this.takes.push({ request, to, id, attempt, deadlineMs })
     const reply = this.decide(request)
     if (reply === null) return
     setImmediate(() => {
-      to.reply(id, attempt, reply.code, reply.fields)
+      to.decide(id, attempt, decisionOf(reply, request.items[0]!))
       to.flush()
     })
   }
@@ -51,6 +52,8 @@ export class FakeQuotaService implements QuotaService {
     throw new Error('unexpected grant')
   }
   usage: QuotaService['usage'] = () => ({ usage: [], next: null })
+  readonly failsOpen = (): boolean => false
+  waiting: QuotaService['waiting'] = () => []
   readonly afterCommit = (): boolean => false
   withdraw(): void {}
   detach(to: Recipient): void {

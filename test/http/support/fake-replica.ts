@@ -112,6 +112,7 @@ export class FakeReplica implements Replica {
   sealedMs = 0
   appliedAtMs = 0
 
+  readonly isOnlyMember = false
   mayBeDeposed(): boolean {
     return false
   }

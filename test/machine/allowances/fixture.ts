@@ -14,6 +14,7 @@ import {
   type UsageAdjust,
   type UsageItem,
   type UsageOutcome,
+  type UsageReverse,
   type UsageTake,
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
@@ -47,6 +48,10 @@ export function take(items: readonly UsageItem[], more: Partial<UsageTake> = {})
   return { op: OP.usageTake, ...COMMON, attempt: 1, upTo: false, items, ...more }
 }
 
+export function reverse({ principal, id, check, attempt, items }: UsageTake): UsageReverse {
+  return { op: OP.usageReverse, principal, id, check, attempt, items }
+}
+
 export function adjust(kind: UsageAdjust['kind'], item: UsageItem, more: Partial<UsageAdjust> = {}): UsageAdjust {
   return { op: OP.usageAdjust, ...COMMON, kind, per: null, takenAtMs: 0, item, ...more }
 }
@@ -77,7 +82,7 @@ export class AllowanceFixture extends QuotaFixture {
     return itemOf(this.machine, 'q', key, tokens, this.dateMs)
   }
 
-  outcome(command: UsageTake | UsageAdjust): UsageOutcome {
+  outcome(command: UsageTake | UsageAdjust | UsageReverse): UsageOutcome {
     const { code, fields } = this.do(command)
     if (code !== OK) throw new Error(`the command was rejected: ${fields[0]}`)
     return USAGE_OUTCOME.decode(fields)

@@ -14,6 +14,7 @@ import {
   type UsageAdjust,
   type UsageItem,
   type UsageOutcome,
+  type UsageReverse,
   type UsageTake,
   type WindowUsage,
 } from '@leasehold/protocol'
@@ -47,8 +48,8 @@ const CLOCK_RATE_MAX = 1.005
 
 /** Grants are remembered apart from other adjustments. */
 type Table = number | 'grant'
-const tableOf = (command: UsageTake | UsageAdjust): Table =>
-  command.op === OP.usageAdjust && command.kind === 'grant' ? 'grant' : command.op
+const tableOf = (command: UsageTake | UsageAdjust | UsageReverse): Table =>
+  command.op !== OP.usageAdjust ? OP.usageTake : command.kind === 'grant' ? 'grant' : command.op
 
 export class AllowanceModel {
   /** Only those that are per-key. */
@@ -79,6 +80,7 @@ export class AllowanceModel {
   execute(command: Command, version: number): UsageOutcome | boolean {
     if (command.op === OP.usageTake) return this.#take(command)
     if (command.op === OP.usageAdjust) return this.#adjust(command)
+    if (command.op === OP.usageReverse) return this.#reverse(command)
     if (command.op === OP.quotaSet) return this.#set(command.name, command.spec, version)
     if (command.op === OP.quotaDelete) return this.#delete(command.name)
     if (command.op === OP.keyPlanSet) {
@@ -103,7 +105,7 @@ export class AllowanceModel {
   }
 
   wasTaken(id: number): boolean {
-    return this.#requests.some((one) => one.table === OP.usageTake && one.id === id && one.outcome !== null)
+    return (this.#attemptsOf(id).at(-1)?.outcome ?? null) !== null
   }
 
   dateFloor(quota: string): { atMs: number; untilMs: number } | null {
@@ -157,7 +159,7 @@ export class AllowanceModel {
     return table === 'grant' ? this.#limits.grantRetentionMs : this.#limits.retentionMs
   }
 
-  #remember(command: UsageTake | UsageAdjust, outcome: UsageOutcome | null, attempt: number): void {
+  #remember(command: UsageTake | UsageAdjust | UsageReverse, outcome: UsageOutcome | null, attempt: number): void {
     const [table, id] = [tableOf(command), command.id]
     if (id === 0) return
     const lastMs = this.#requests.findLast((one) => one.table === table)?.groupMs ?? Number.NEGATIVE_INFINITY
@@ -171,12 +173,31 @@ export class AllowanceModel {
     return found?.version !== version || (found.anchors.get(key) ?? 1) !== anchor
   }
 
+  /** The replay of a take is remembered under its negated ID. */
+  #attemptsOf(id: number) {
+    return this.#requests.filter((one) => one.table === OP.usageTake && one.id === id)
+  }
+
+  #reverse(command: UsageReverse): UsageOutcome {
+    const { id, items, attempt } = command
+    const outcome = this.#attemptsOf(id).at(-1)?.outcome
+    if (outcome === null) return DONE
+    if (outcome !== undefined && this.#attemptsOf(-id).length > 0) return { ...outcome, replayed: true, usage: [] }
+    for (const item of items)
+      for (const counter of item.windows.flatMap(({ per }) => this.#current(item, per) ?? []))
+        counter.used = Math.max(0, counter.used - item.tokens)
+    this.#remember(command, null, attempt)
+    return DONE
+  }
+
   #take(command: UsageTake): UsageOutcome {
-    const { op, id, items, attempt, upTo } = command
-    const earlier = this.#requests.filter((one) => one.table === op && one.id === id)
-    const charged = earlier.find(({ outcome }) => outcome !== null)
-    if (charged !== undefined) return { ...charged.outcome!, replayed: true, usage: [] }
-    if (earlier.some((one) => one.attempt > attempt)) return { ...DONE, outcome: 'superseded' }
+    const { id, items, attempt, upTo } = command
+    const earlier = this.#attemptsOf(id).at(-1)
+    if (earlier?.outcome) {
+      if (this.#attemptsOf(-id).length === 0) this.#remember({ ...command, id: -id }, null, 0)
+      return { ...earlier.outcome, replayed: true, usage: [] }
+    }
+    if (earlier !== undefined && earlier.attempt > attempt) return { ...DONE, outcome: 'superseded' }
     if (items.some((item) => this.#isOutdated(item))) return { ...DONE, outcome: 'outdated' }
     const lefts = items.map((item, index) => {
       const same = items.slice(0, index).filter(({ quota, key }) => quota === item.quota && key === item.key)

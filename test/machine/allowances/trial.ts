@@ -8,10 +8,12 @@ import {
   checkQuotaSpec,
   decodeCommands,
   encodeCommands,
+  INTERNAL_OP,
   OK,
   OP,
   PERIODS,
   USAGE_OUTCOME,
+  USAGE_REVERSAL_FORMAT,
   type UsageItem,
 } from '@leasehold/protocol'
 import { type Entry, MACHINE_LIMITS, type Machine, type MachineLimits } from '@leasehold/server/machine'
@@ -19,9 +21,9 @@ import type { Test } from 'tap'
 import { seededDraw } from '../../support/random.js'
 import { SEED } from '../../support/seed.js'
 import { FakeDisk } from '../disk.js'
-import { Driver, reloaded, stored } from '../driver.js'
+import { Driver, register, reloaded, stored } from '../driver.js'
 import { remove, set } from '../quotas/fixture.js'
-import { adjust, EPOCH_MS, itemOf, setAnchor, setKeyed, take } from './fixture.js'
+import { adjust, EPOCH_MS, itemOf, reverse, setAnchor, setKeyed, take } from './fixture.js'
 import { AllowanceModel } from './model.js'
 
 const QUOTAS = ['q', 'q', 'q', '0']
@@ -62,6 +64,9 @@ class Trial {
     }
     this.#driver = new Driver(this.#limits)
     this.#model = new AllowanceModel(this.#limits)
+    const configuration = { voters: ['n1@d'], outgoing: [], learners: [], addresses: { 'n1@d': 'here:1' } }
+    this.#driver.execute(this.#timeMs, { op: INTERNAL_OP.configure, configuration })
+    this.#driver.execute(this.#timeMs, register('n1', undefined, USAGE_REVERSAL_FORMAT))
     this.#disk.checkpoint(this.#driver.machine)
     this.#restarted = this.#disk.load(this.#limits)
   }
@@ -144,9 +149,10 @@ class Trial {
     return adjust(kind, { ...item, tokens }, { ...fingerprint, takenAtMs, per })
   }
 
-  /** Another attempt of a take is the same command, a fence, or prepared anew. */
+  /** Another attempt of a take is the same command, a fence, or prepared anew. Or its member reverses it. */
   #retry(command: Command, item: UsageItem): Command {
     if (command.op !== OP.usageTake) return command
+    if (this.#chance(0.2)) return reverse(command)
     return { ...command, attempt: 1 + this.#below(3), items: this.#pick([command.items, [], [item]]) }
   }
 

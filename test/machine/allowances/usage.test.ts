@@ -1,11 +1,11 @@
 /** Usage in calendar windows: the promises that users rely on, and the sizes that random histories do not reach. */
-import { checkQuotaSpec, LIMITS, OK, OPERATIONS, PERIODS, pack } from '@leasehold/protocol'
+import { checkQuotaSpec, LIMITS, OK, OPERATIONS, PERIODS, pack, USAGE_REVERSAL_FORMAT } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
 import { FakeDisk } from '../disk.js'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import { remove, set } from '../quotas/fixture.js'
-import { AllowanceFixture, adjust, EPOCH_MS, MONTH_MS, setAnchor, setKeyed, take } from './fixture.js'
+import { AllowanceFixture, adjust, EPOCH_MS, MONTH_MS, reverse, setAnchor, setKeyed, take } from './fixture.js'
 
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, n) => `k${(n * 7_919) % count}`)
 const sizeOf = ({ machine }: AllowanceFixture, table: string) => machine.tables.find(({ name }) => name === table)!.size
@@ -229,4 +229,35 @@ t.test('a stored row of an unknown shape is rejected', async (t) => {
   t.throws(() => load('usage', 'other a', [1, 1, 0]), /unknown window/)
   t.throws(() => load('usage', 'q a', [1, 1]), /should be an integer/)
   t.throws(() => load('takes', '1', [0, ...new Array(4 * 65).fill(1)]), /the end of the row/)
+})
+
+t.test('a reversal takes back the usage and the fingerprint of a take', async (t) => {
+  const f = new AllowanceFixture()
+  const first = take([f.item('k', 4)], { id: 7, check: 7, attempt: 2 })
+  f.take('k', 1)
+  f.outcome(first)
+  for (const _ of [1, 2]) t.match(f.outcome(reverse(first)), { outcome: 'done', replayed: false })
+  t.strictSame([f.used('k'), f.machine.wasTaken(first)], [1, false], 'once')
+  t.equal(f.outcome({ ...first, attempt: 1 }).outcome, 'superseded')
+  t.match(f.outcome(first), { outcome: 'done', replayed: false }, 'the same attempt may start over')
+  t.equal(f.used('k'), 5)
+})
+
+t.test('a reversal leaves a take that was replayed to another attempt', async (t) => {
+  const f = new AllowanceFixture({}, ['n1'], USAGE_REVERSAL_FORMAT)
+  const first = take([f.item('k', 4)], { id: 7, check: 7 })
+  f.outcome(first)
+  for (const attempt of [2, 3]) t.match(f.outcome({ ...first, attempt }), { replayed: true })
+  t.match(f.outcome(reverse(first)), { outcome: 'done', replayed: true, taken: 4 })
+  t.strictSame([f.used('k'), f.machine.wasTaken(first)], [4, true])
+})
+
+t.test('a reversal changes the window of its take, and needs no fingerprint', async (t) => {
+  const f = new AllowanceFixture()
+  const first = take([f.item('k', 4)])
+  f.outcome(first)
+  f.pass(MONTH_MS)
+  f.take('k', 2)
+  f.outcome(reverse(first))
+  t.strictSame([f.used('k'), f.page('previous').usage], [2, []])
 })

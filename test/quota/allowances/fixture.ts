@@ -14,7 +14,7 @@ import {
   TAKEN,
   type TakeRequest,
 } from '@leasehold/protocol'
-import type { MemberQuotas } from '@leasehold/server/quota'
+import { type Decision, encodeDecision, type MemberQuotas } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
 import { type Cluster, startCluster } from '../../replica/support/cluster.js'
 import type { MemoryCluster, PeerNetwork } from '../../support/memory-cluster.js'
@@ -35,6 +35,11 @@ export class Caller implements Recipient {
   reply(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
     if (this.#unflushed !== null) throw new Error('a request got two replies')
     this.#unflushed = { code, fields }
+  }
+
+  decide(id: number, attempt: number, decision: Decision): void {
+    const { code, fields } = encodeDecision(decision)
+    this.reply(id, attempt, code, fields)
   }
 
   flush(): void {

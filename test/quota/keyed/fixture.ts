@@ -27,6 +27,7 @@ import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
 import type { DrawOutcome, DrawResult, Recipient, Replica } from '@leasehold/server/replica'
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
+import { withDecisions } from '../../support/decisions.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 /** The real replica refuses to send a larger peer message. */
@@ -232,7 +233,7 @@ export class FakeCluster {
       mode: options.mode ?? TAKE.all,
       items: items.map(([quota, key, cost = 1, plan]) => ({ quota, key, cost, ...(plan !== undefined && { plan }) })),
     }
-    this.services[at]!.take(request, to, 1, 1, this.nowMs + (options.withinMs ?? 5_000))
+    this.services[at]!.take(request, withDecisions(to), 1, 1, this.nowMs + (options.withinMs ?? 5_000))
     return call
   }
 

@@ -6,6 +6,7 @@ import { PEER_LIMITS } from '#server/peers/limits.js'
 import { LinkOutbox } from '#server/peers/link-outbox.js'
 import t from '#tap'
 import { Network } from '../../replica/support/network.js'
+import { withDecisions } from '../../support/decisions.js'
 import { MemoryCluster } from '../../support/memory-cluster.js'
 import { type MemoryMember, raftEngine } from '../../support/memory-member.js'
 import { seeded } from '../../support/random.js'
@@ -65,7 +66,7 @@ for (const how of ['shutdown', 'transfer'])
         const to = { reply: (_id: number, _attempt: number, code: number) => resolve(code), flush() {} }
         member.services.quotas.take(
           { mode: TAKE.all, items: [{ quota: 'q', key, cost }] },
-          to,
+          withDecisions(to),
           1,
           1,
           clock.monotonicMs() + 5_000,

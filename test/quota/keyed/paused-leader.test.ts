@@ -36,11 +36,14 @@ for (const [engine, create] of Object.entries(ENGINES)) {
       t.strictSame([late.length, admitted(late)], [3, 0])
     })
 
+  // Another member may have the shortest election timeout, as in a rolling change.
   for (const [electionTimeoutMs, pauseMs, decidedAtOnce] of [
-    [150, 200, false],
-    [300, 200, true],
-    [1_000, 900, true],
-    [1_000, 1_000, false],
+    [150, 120, false],
+    [150, 50, true],
+    [300, 150, false],
+    [300, 80, true],
+    [2_000, 150, false],
+    [2_000, 80, true],
   ] as const)
     t.test(`${engine}: a pause of ${pauseMs} ms, with an election timeout of ${electionTimeoutMs} ms`, async (t) => {
       const cluster = create(electionTimeoutMs)

@@ -2,6 +2,7 @@
 import { ADJUSTED, EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
+import { withDecisions } from '../../support/decisions.js'
 import { type Call, FakeCluster, type Outcome, PER_KEY } from './fixture.js'
 
 const MONTH_MS = 30 * 86_400_000
@@ -29,7 +30,7 @@ function setup(spec: object = {}) {
       call.outcome = { code, fields, atMs: cluster.nowMs }
     }
     const request = { mode: TAKE.all, items: [{ quota: 'q', key: 'k', cost }], waitMs }
-    cluster.services[at]!.take(request, { reply, flush() {} }, 1, 1, Number.POSITIVE_INFINITY)
+    cluster.services[at]!.take(request, withDecisions({ reply, flush() {} }), 1, 1, Number.POSITIVE_INFINITY)
     return decode(outcomeOf(call))
   }
   return { cluster, outcomeOf, take, wait }

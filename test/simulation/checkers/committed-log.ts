@@ -119,7 +119,7 @@ export class CommittedLog {
       if (!('principal' in command)) continue
       this.executed++
       // Members write these themselves.
-      if (command.op === OP.usageTake || command.op === OP.usageAdjust) continue
+      if (command.op === OP.usageTake || command.op === OP.usageAdjust || command.op === OP.usageReverse) continue
       const key = canonical(command)
       const unexecuted = this.#unexecuted.get(key) ?? 0
       this.#invariants.check(

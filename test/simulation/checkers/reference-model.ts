@@ -14,7 +14,7 @@ export class ReferenceModel extends Model {
 
   override execute(command: Command, at: number): Reply {
     const allowances = this.#allowances
-    if (command.op === OP.usageTake || command.op === OP.usageAdjust) {
+    if (command.op === OP.usageTake || command.op === OP.usageAdjust || command.op === OP.usageReverse) {
       const before = allowances.windowsOpened
       const outcome = allowances.execute(command, 0) as UsageOutcome
       this.token += allowances.windowsOpened - before

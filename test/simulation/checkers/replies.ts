@@ -1,5 +1,6 @@
 /** Observes the commands and takes that enter a member and their replies, whether a session or a stand-in sent them. */
 import { ERRORS, formatOf, OP, QUEUED, type TakeRequest } from '@leasehold/protocol'
+import { encodeDecision, type TakeRecipient } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
 import type { Host } from '../env/connection.js'
 import type { CommittedLog } from './committed-log.js'
@@ -38,6 +39,24 @@ function listen(recipient: Recipient, id: number, attempt: number, onReply: OnRe
   }
 }
 
+const takeListeners = new WeakMap<TakeRecipient, Map<string, OnReply>>()
+
+/** The same for the decision of a take. */
+function listenToTake(recipient: TakeRecipient, id: number, attempt: number, onReply: OnReply): void {
+  const listeners = takeListeners.get(recipient) ?? new Map<string, OnReply>()
+  listeners.set(`${id}:${attempt}`, onReply)
+  if (takeListeners.has(recipient)) return
+  takeListeners.set(recipient, listeners)
+  const decide = recipient.decide.bind(recipient)
+  recipient.decide = (decidedId, decidedAttempt, decision) => {
+    const key = `${decidedId}:${decidedAttempt}`
+    const { code, fields } = encodeDecision(decision)
+    listeners.get(key)?.(code, fields)
+    listeners.delete(key)
+    decide(decidedId, decidedAttempt, decision)
+  }
+}
+
 /** Checks the reply to each command against the committed log, and reports the reply to each take. */
 export function watchReplies(host: Host, { committedLog, invariants, onTake }: ReplyCheckerDeps): void {
   const { name, process, replica, services } = host
@@ -45,7 +64,7 @@ export function watchReplies(host: Host, { committedLog, invariants, onTake }: R
   replica.submit = (command, recipient, id, attempt, ...rest) => {
     const sent = { command, ackedIndex: committedLog.ackedIndex }
     // Members write usage themselves.
-    if (command.op !== OP.usageTake && command.op !== OP.usageAdjust) {
+    if (command.op !== OP.usageTake && command.op !== OP.usageAdjust && command.op !== OP.usageReverse) {
       committedLog.recordSent(command)
       listen(recipient, id, attempt, (code, fields) => {
         if (!process.alive || committedLog.checkReply(name, fields, sent) !== null) return
@@ -61,7 +80,7 @@ export function watchReplies(host: Host, { committedLog, invariants, onTake }: R
   }
   const take = services.quotas.take.bind(services.quotas)
   services.quotas.take = (request, recipient, id, attempt, ...rest) => {
-    listen(recipient, id, attempt, (code, fields) => process.alive && onTake(host, request, code, fields))
+    listenToTake(recipient, id, attempt, (code, fields) => process.alive && onTake(host, request, code, fields))
     take(request, recipient, id, attempt, ...rest)
   }
 }

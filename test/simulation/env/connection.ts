@@ -5,9 +5,10 @@
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
 import { LEASE_VIEW } from '@leasehold/protocol'
 import type { Clock } from '@leasehold/server/ports'
-import type { ClientSession, QuotaService } from '@leasehold/server/quota'
+import type { ClientSession, QuotaService, TakeRecipient } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import type { Services } from '@leasehold/server/services'
+import { withDecisions } from '../../support/decisions.js'
 import type { CommittedLog } from '../checkers/committed-log.js'
 import type { Invariants } from '../checkers/invariant.js'
 import type { Prng } from './prng.js'
@@ -83,7 +84,7 @@ export class Connection implements Recipient {
   readonly #sent = new Set<string>()
   /** Quota requests that await a reply. */
   readonly #quotaRequests = new Map<number, OnReply>()
-  readonly #quotaRecipient: Recipient & ClientSession = {
+  readonly #quotaRecipient = withDecisions<Recipient & ClientSession>({
     reply: (id, _attempt, code, fields) => {
       const onReply = this.#quotaRequests.get(id)
       if (!this.host.process.effect()) return
@@ -95,7 +96,7 @@ export class Connection implements Recipient {
     paused: (_quota, pausedMs) => {
       if (pausedMs > 0 && this.host.process.effect()) this.#toClient(() => this.onPaused())
     },
-  }
+  })
   #lostToClient = false
   #toMemberMs = 0
   #toClientMs = 0
@@ -124,7 +125,7 @@ export class Connection implements Recipient {
   /** Sends a quota request. `onReply` runs if the reply reaches the client. */
   sendQuotaRequest(
     id: number,
-    call: (quotaService: QuotaService, to: Recipient & ClientSession, nowMs: number) => void,
+    call: (quotaService: QuotaService, to: Recipient & ClientSession & TakeRecipient, nowMs: number) => void,
     onReply: OnReply = () => {},
   ): void {
     this.#quotaRequests.set(id, onReply)

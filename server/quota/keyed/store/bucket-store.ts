@@ -37,6 +37,8 @@ export interface KeyResult {
   /** The largest cost that can be taken at once. */
   limit: number
   rates?: RateStates
+  /** Set if the leader did not look at the bucket: the sender's quota is outdated, or no more takes can wait. */
+  refusal?: 'outdated' | 'full'
 }
 
 /** A bucket's debt is capped at 34 years of refill. */

@@ -82,7 +82,13 @@ export class FollowerStreams {
     if (seq !== 1 || ack !== 0 || rows.length === 0) return null
     if (known !== undefined) this.#queues.drop(known.source)
     const youngest = [Number.NEGATIVE_INFINITY, Number.NEGATIVE_INFINITY] as const
-    const follower = { stream: new Stream<WaitResult>(stream), source: new Source(), heardMs: 0, asked: true, youngest }
+    const follower = {
+      stream: new Stream<WaitResult>(stream),
+      source: new Source('follower'),
+      heardMs: 0,
+      asked: true,
+      youngest,
+    }
     this.#followers.set(from, follower)
     return follower
   }

@@ -4,10 +4,12 @@
  */
 import { type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Clock, Random } from '../../../ports/index.js'
-import type { Recipient, Replica } from '../../../replica/index.js'
+import type { Replica } from '../../../replica/index.js'
+import { mayAnswerFrom } from '../../freshness.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import type { QuotaReplies, ReplyTarget } from '../../replies.js'
+import type { QuotaReplies } from '../../replies.js'
 import { suspensionOf } from '../../suspensions.js'
+import type { WaitingBudget } from '../../take/open-takes.js'
 import type { QuotaValidator } from '../../validation.js'
 import {
   encodeKeyMessage,
@@ -25,8 +27,9 @@ import { Stream } from './stream.js'
 export interface KeyWait {
   /** As requested, before the key's override. */
   readonly item: TakeItem
-  readonly target: ReplyTarget
   readonly least: number
+  /** See `NamedKeyRequest.version`. */
+  readonly version: number
   readonly sinceMs: number
   readonly untilMs: number
   /** See TakeRequest. */
@@ -50,6 +53,7 @@ export interface KeyWaitersDeps {
   readonly random: Random
   readonly validator: QuotaValidator
   readonly replies: QuotaReplies
+  readonly budget: WaitingBudget
 }
 
 /** Upper bound of a row's bytes besides its names. */
@@ -60,8 +64,8 @@ export class KeyWaiters {
   readonly #deps: KeyWaitersDeps
   readonly #followers: FollowerStreams
   readonly #onServe: (nowMs: number) => void
-  /** The takes that have not ended. */
-  readonly #byRecipient = new Map<Recipient, Map<number, Take>>()
+  /** The takes that have not ended, in the order of their arrival. */
+  readonly #live = new Set<Take>()
   /** Takes to submit, or if they have ended, to withdraw. */
   #unsent = new Set<Take>()
   /** Takes that were submitted, and have no result yet. */
@@ -94,18 +98,13 @@ export class KeyWaiters {
     return this.#unsent.size === 0 && !this.queues.has(quota, key!)
   }
 
-  add(wait: KeyWait, nowMs: number): void {
+  /** Returns a function that withdraws the take. */
+  add(wait: KeyWait, nowMs: number): () => void {
     const take = { ...wait, id: ++this.#lastId, addedMs: nowMs, ended: false, returned: 0 }
-    const { to, id } = wait.target
-    this.#byRecipient.set(to, (this.#byRecipient.get(to) ?? new Map()).set(id, take))
+    this.#live.add(take)
     this.#unsent.add(take)
     this.#schedule()
-  }
-
-  /** Withdraws one take of a recipient, or all of them. */
-  withdraw(to: Recipient, id?: number): void {
-    const takes = this.#byRecipient.get(to)
-    for (const take of id === undefined ? (takes?.values() ?? []) : [takes?.get(id)]) if (take) this.#end(take)
+    return () => this.#end(take)
   }
 
   handleWait(from: PeerId, message: WaitMessage, nowMs: number): void {
@@ -128,27 +127,17 @@ export class KeyWaiters {
     this.#schedule()
   }
 
-  /** Ends all takes, passing each to `reject`, and tries once to withdraw them. */
-  close(reject: (target: ReplyTarget) => void): void {
-    for (const take of this.#live()) {
-      this.#end(take)
-      reject(take.target)
-    }
+  /** Tries once to tell the leader of the withdrawn takes. All must have been withdrawn. */
+  close(): void {
     if (this.#stopTicking !== null) this.#run()
     this.#closed = true
     this.#stopTicking?.()
     this.queues.clear()
   }
 
-  #live(): Take[] {
-    return [...this.#byRecipient.values()].flatMap((takes) => [...takes.values()]).sort((a, b) => a.id - b.id)
-  }
-
   #end(take: Take): void {
-    const { to, id } = take.target
-    const takes = this.#byRecipient.get(to)
     take.ended = true
-    if (takes?.delete(id) && takes.size === 0) this.#byRecipient.delete(to)
+    this.#live.delete(take)
     this.#undecided.delete(take)
     if (this.#sent.has(take.id)) {
       this.#unsent.add(take)
@@ -207,7 +196,7 @@ export class KeyWaiters {
       this.#heardMs = nowMs
       this.#onServe(nowMs)
       while (this.#unsent.size > 0) for (const row of this.#nextRows()) this.queues.submit(link, row, nowMs)
-      if (!replica.mayBeDeposed(nowMs)) this.queues.serve(nowMs)
+      if (mayAnswerFrom('buckets', replica, nowMs)) this.queues.serve(nowMs)
       this.#followers.flush()
       this.#deliver(link.results.splice(0), nowMs)
     } else if (link !== null) {
@@ -226,14 +215,14 @@ export class KeyWaiters {
     const rows: WaitRequest[] = []
     let bytes = 0
     for (const take of this.#unsent) {
-      const { id, least, returned, sinceMs, untilMs, ended } = take
+      const { id, least, version, returned, sinceMs, untilMs, ended } = take
       const { quota, key, cost, plan } = take.item
       bytes += ROW_BYTES + utf8Bytes(`${quota}${key}${plan}`)
       if (bytes > L.keyBytesMax || rows.length === L.keyBatchMax) break
       this.#unsent.delete(take)
       if (!ended) this.#sent.set(id, take)
       const tokens = ended ? { least: 0, wanted: 0 } : { least, wanted: cost }
-      rows.push({ id, quota, key: key!, plan, ...tokens, returned, sinceMs, untilMs })
+      rows.push({ id, quota, key: key!, plan, ...tokens, returned, version, sinceMs, untilMs })
     }
     return rows
   }
@@ -253,9 +242,9 @@ export class KeyWaiters {
     this.#followers.clear()
     this.#sent.clear()
     this.#undecided.clear()
-    this.#unsent = new Set(this.#live())
+    this.#unsent = new Set(this.#live)
     this.#mustAck = false
-    if (replica.leads) this.#link = new Source()
+    if (replica.leads) this.#link = new Source('own')
     else this.#link = this.#leader === null ? null : new Stream(Math.floor(random.next() * 2 ** 48))
   }
 
@@ -272,7 +261,7 @@ export class KeyWaiters {
       for (const take of this.#undecided) this.#finish(take, UNDECIDED)
       if (nowMs - this.#heardMs < L.unavailableMs) return
       // Behind a load balancer, a take may spend less than `unavailableMs` at each member, so its age counts.
-      for (const take of this.#live())
+      for (const take of [...this.#live])
         if (nowMs - take.sinceMs >= L.unavailableMs && nowMs - take.addedMs >= L.keyResendMs) this.#finish(take, null)
     })
     const busy = this.#unsent.size + this.#sent.size > 0 || (this.#link instanceof Stream && !this.#link.isIdle)

@@ -10,14 +10,19 @@ import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import { shiftRates } from '../../rate-states.js'
 import { suspensionOf } from '../../suspensions.js'
+import type { WaitingBudget } from '../../take/open-takes.js'
 import type { QuotaValidator } from '../../validation.js'
 import type { WaitRequest, WaitResult } from '../messages.js'
-import { resolveKeyOverride } from '../plans.js'
+import { lacksAllowances, resolveKeyOverride } from '../plans.js'
 import type { BucketStore, KeyRequest, KeyResult } from '../store/bucket-store.js'
 
 /** The take has left the queue without a decision. If it still waits, its member validates and submits it again. */
 export const UNDECIDED: KeyResult = { granted: 0, retryAfterMs: 0, remaining: 0, fullMs: 0, limit: 0 }
 export const isUndecided = ({ granted, retryAfterMs }: KeyResult): boolean => granted + retryAfterMs === 0
+
+/** An older follower ignores the refusal, and denies the take for a moment. */
+export const OUTDATED_KEY: KeyResult = { ...UNDECIDED, retryAfterMs: L.keyBackoffMs, refusal: 'outdated' }
+const NO_ROOM: KeyResult = { ...UNDECIDED, retryAfterMs: L.pollMsMax, refusal: 'full' }
 
 /** Timers are renewed at this interval, since a delay cannot be arbitrarily long. */
 const TIMER_MS_MAX = 3_600_000
@@ -26,6 +31,8 @@ const POLL_GAP_MS = L.keyRejectionTtlMs + L.keyPollGraceMs
 
 /** The waiters of one member, which may be the leader itself. */
 export class Source {
+  /** The leader's own takes are already in its budget. */
+  readonly kind: 'own' | 'follower'
   readonly waiters = new Map<number, Waiter>()
   /** Results that have not been sent yet. */
   readonly results: WaitResult[] = []
@@ -33,6 +40,10 @@ export class Source {
   readonly stalled = new Set<Queue>()
   /** Whether a grant could be sent now. Grants must not pile up, or they would be admitted together. */
   ready = true
+
+  constructor(kind: Source['kind']) {
+    this.kind = kind
+  }
 }
 
 interface Waiter {
@@ -83,6 +94,7 @@ interface LeaderQueuesDeps {
   readonly clock: Clock
   readonly validator: QuotaValidator
   readonly buckets: BucketStore
+  readonly budget: WaitingBudget
   /** Requests a call of `serve`. */
   readonly schedule: () => void
 }
@@ -149,6 +161,11 @@ export class LeaderQueues {
       }
       return
     }
+    // A take that does not wait leaves the queue as soon as it is served.
+    if (source.kind === 'follower' && this.#deps.budget.isFull && request.untilMs > nowMs + L.keyWaitTickMs) {
+      source.results.push({ ...NO_ROOM, id })
+      return
+    }
     const queue = this.#queues.get(idOf(quota, key)) ?? this.#open(quota, key)
     const waiter: Waiter = { source, request, queue, plan: undefined, cancelTimer: null, waited: false, ended: false }
     const { waiters } = queue
@@ -201,7 +218,10 @@ export class LeaderQueues {
   clear(): void {
     for (const { timer, waiters } of this.#queues.values()) {
       timer?.cancel()
-      for (const { cancelTimer } of waiters) cancelTimer?.()
+      for (const waiter of waiters) {
+        waiter.cancelTimer?.()
+        if (!waiter.ended) this.#count(waiter, -1)
+      }
     }
     this.#queues.clear()
     this.#due.clear()
@@ -287,6 +307,7 @@ export class LeaderQueues {
       waiter.plan = resolved.plan
       if (validator.validate([item]) !== null || resolved.key === null || view!.spec.shadow)
         this.#end(waiter, UNDECIDED)
+      else if (lacksAllowances(view!, waiter.request.version)) this.#end(waiter, OUTDATED_KEY)
     }
     return waiters
   }
@@ -333,7 +354,8 @@ export class LeaderQueues {
     source.results.push({ ...result, id: request.id, remaining, rates: shiftRates(result.rates, -queue.tokens) })
   }
 
-  #count({ queue, request }: Waiter, sign: 1 | -1): void {
+  #count({ source, queue, request }: Waiter, sign: 1 | -1): void {
+    if (source.kind === 'follower') this.#deps.budget.count(sign, L.followerWaiterBytes, request)
     queue.size += sign
     queue.tokens += sign * request.least
     if (queue.place !== null && request.sinceMs <= queue.place.sinceMs) queue.place.ahead += sign * request.least

@@ -5,28 +5,27 @@
  *
  * A take is charged only when it is answered, from the member's free tokens, so waiting does not affect the rate bound.
  */
-import { TAKE, type TakeItem, type TakeRequest } from '@leasehold/protocol'
+import type { TakeItem } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
-import type { Recipient, Replica } from '../../replica/index.js'
+import type { Replica } from '../../replica/index.js'
 import type { Dispenser } from '../dispenser.js'
 import { resolveKeyOverride } from '../keyed/plans.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { type Need, newTokenRequest, type TokenRequest } from '../pending-requests.js'
-import { type QuotaReplies, type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
+import { type Need, newTakeTokens, type TokenRequest } from '../pending-requests.js'
+import type { QuotaReplies } from '../replies.js'
 import { suspensionOf } from '../suspensions.js'
+import { CHANGED, type RateRequest, type Wait } from '../take/rate-request.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
 import type { Accounts } from './accounts.js'
 import type { QueueService } from './queue-service.js'
 
-export interface WaitingTakesDeps {
+export interface CallerQueuesDeps {
   readonly replica: Replica
   readonly clock: Clock
   readonly replies: QuotaReplies
   readonly validator: QuotaValidator
   readonly dispenser: Dispenser
-  /** Handles a take as if it had just arrived. */
-  resubmit(request: TakeRequest, target: ReplyTarget): void
   replyIfSuspended(request: TokenRequest, nowMs: number): boolean
 }
 
@@ -39,8 +38,7 @@ interface Limiter {
 }
 
 interface Take {
-  readonly request: TakeRequest
-  readonly target: ReplyTarget
+  readonly request: RateRequest
   readonly caller: Caller
   readonly cost: number
   /** The smallest grant that serves it. */
@@ -50,6 +48,8 @@ interface Take {
   readonly arrivedMs: number
   readonly untilMs: number
   readonly cancelTimer: () => void
+  /** It has been answered or withdrawn. */
+  ended: boolean
 }
 
 /** One caller's takes in a group. */
@@ -76,15 +76,14 @@ interface Group {
   resumeMs: number
 }
 
-export class WaitingTakes {
-  readonly #deps: WaitingTakesDeps
+export class CallerQueues {
+  readonly #deps: CallerQueuesDeps
   readonly #limiter: Limiter
   readonly #groups = new Map<string, Group>()
-  readonly #byRecipient = new Map<Recipient, Map<number, Take>>()
   /** Accounts with tokens that a take declined in this draw. It may be waiting for them at another member. */
   readonly #declined = new Set<Account>()
 
-  constructor(deps: WaitingTakesDeps, limiter: Limiter) {
+  constructor(deps: CallerQueuesDeps, limiter: Limiter) {
     this.#deps = deps
     this.#limiter = limiter
   }
@@ -94,11 +93,10 @@ export class WaitingTakes {
   }
 
   /** Serves or queues a validated take of one item. `quota` is the shared quota that it is charged to. */
-  add(request: TakeRequest, quota: string, target: ReplyTarget, nowMs: number): void {
+  add(request: RateRequest, { sinceMs, untilMs, caller: callerId }: Wait, quota: string, nowMs: number): void {
     const { clock, replies, dispenser } = this.#deps
-    const { waitMs = 0, ageMs = 0, caller: callerId = target.to } = request
     const item = request.items[0]!
-    const least = request.mode === TAKE.upTo ? 1 : item.cost
+    const least = request.upTo ? 1 : item.cost
     const account = this.#limiter.accounts.open(quota, nowMs)
     const { cost } = item
     account.recordDemand(cost, least, nowMs)
@@ -106,32 +104,25 @@ export class WaitingTakes {
     const known = this.#groups.get(id)
     const resumeMs = this.#resumeMs(item, nowMs)
     if (known === undefined && resumeMs === 0 && account.queue.first === null && account.waiting === 0) {
-      const now = tokenRequestOf({ request, target, cost, least }, account)
+      const now = tokenRequestOf({ request, cost, least }, account)
       if (dispenser.serve(now, nowMs)) {
         this.#limiter.prefetchIfLow(now.needs, nowMs)
         return
       }
     }
-    const sinceMs = nowMs - ageMs
     const group = known ?? { id, item, callers: new Map<unknown, Caller>(), account, versions: '', resumeMs }
     const caller = group.callers.get(callerId) ?? { id: callerId, group, takes: [], tokens: 0, sinceMs }
-    const cancelTimer = clock.after(waitMs, () => replies.batch(() => this.#timeOut(take, clock.monotonicMs())))
-    const untilMs = nowMs + waitMs
-    const take: Take = { request, target, caller, cost, least, sinceMs, arrivedMs: nowMs, untilMs, cancelTimer }
+    const cancelTimer = clock.after(untilMs - nowMs, () =>
+      replies.batch(() => this.#timeOut(take, clock.monotonicMs())),
+    )
+    const take: Take = { request, caller, cost, least, sinceMs, arrivedMs: nowMs, untilMs, cancelTimer, ended: false }
     caller.takes.splice(caller.takes.findLastIndex((other) => other.sinceMs <= sinceMs) + 1, 0, take)
     caller.tokens += cost
     this.#groups.set(id, group)
     group.callers.set(callerId, caller)
-    this.#byRecipient.set(target.to, (this.#byRecipient.get(target.to) ?? new Map()).set(target.id, take))
+    request.leave = () => this.#remove(take, clock.monotonicMs())
     if (untilMs <= resumeMs || (account.queue.blocked && this.#isHopeless(take))) this.#deny(take, nowMs)
     else this.#enqueue(caller, nowMs)
-  }
-
-  /** Removes one take of a recipient, or all of them, without a reply. */
-  withdraw(to: Recipient, id?: number): void {
-    const takes = this.#byRecipient.get(to)
-    for (const take of id === undefined ? (takes?.values() ?? []) : [takes?.get(id)])
-      if (take !== undefined) this.#remove(take, this.#deps.clock.monotonicMs())
   }
 
   /** Applies pauses, blocks and changes of quotas. Call before any take is served. */
@@ -148,7 +139,7 @@ export class WaitingTakes {
       group.versions = versions
       group.resumeMs = resumeMs
       for (const take of takesOf(group)) {
-        if (!this.#belongsHere(take)) this.#resubmit(take, Math.max(0, take.untilMs - nowMs), nowMs)
+        if (!this.#belongsHere(take)) this.#startOver(take, nowMs)
         else if (take.untilMs <= resumeMs) this.#deny(take, nowMs)
       }
       for (const caller of group.callers.values()) this.#enqueue(caller, nowMs)
@@ -168,16 +159,11 @@ export class WaitingTakes {
     }
   }
 
-  /** Answers the takes as `whenUnavailable` prescribes, except those that wait for a pause or a block to end. */
+  /** Answers the takes that the leader is unavailable, except those that wait for a pause or a block to end. */
   replyUnavailable(nowMs: number): void {
     for (const group of this.#groups.values())
       for (const take of group.resumeMs > 0 ? [] : takesOf(group))
         if (this.#remove(take, nowMs)) this.#deps.dispenser.replyUnavailable(tokenRequestOf(take, group.account))
-  }
-
-  close(nowMs: number): void {
-    for (const take of [...this.#groups.values()].flatMap(takesOf))
-      if (this.#remove(take, nowMs)) this.#deps.replies.reject(take.target, SHUTTING_DOWN)
   }
 
   /** Brings the caller's place in the wait queue up to date with its takes. */
@@ -201,7 +187,7 @@ export class WaitingTakes {
     for (let left = tokens; caller.takes.length > 0; ) {
       const take = caller.takes[0]!
       if (take.least > Math.min(left, account.freeAt(nowMs))) return
-      take.request.onTurn?.()
+      take.request.wait!.onTurn?.()
       if (this.#remove(take, nowMs)) {
         this.#deps.dispenser.serve(tokenRequestOf(take, account), nowMs, left)
         left -= take.cost
@@ -211,31 +197,28 @@ export class WaitingTakes {
 
   #timeOut(take: Take, nowMs: number): void {
     // A wait that is shorter than a draw must not fail where a take that does not wait would succeed.
-    if (take.caller.group.account.sentMs <= take.arrivedMs) this.#resubmit(take, 0, nowMs)
+    if (take.caller.group.account.sentMs <= take.arrivedMs) this.#startOver(take, nowMs)
     else this.#deny(take, nowMs)
   }
 
-  #resubmit(take: Take, waitMs: number, nowMs: number): void {
-    const request = { ...take.request, waitMs, ageMs: nowMs - take.sinceMs }
-    if (this.#remove(take, nowMs)) this.#deps.resubmit(request, take.target)
+  #startOver(take: Take, nowMs: number): void {
+    if (this.#remove(take, nowMs)) take.request.done(CHANGED)
   }
 
   #deny(take: Take, nowMs: number): void {
     const { account } = take.caller.group
     if (!this.#remove(take, nowMs) || this.#deps.replyIfSuspended(tokenRequestOf(take, account), nowMs)) return
     const retryAfterMs = Math.max(L.cycleMsMin, account.updatedMs + account.refillMs(take.least) - nowMs)
-    const report = this.#deps.dispenser.report(account, take.least)
-    this.#deps.replies.exceeded(take.target, account.view, retryAfterMs, account.remaining, report)
+    const bucket = this.#deps.dispenser.bucket(account, take.least)
+    take.request.done({ kind: 'lacking', item: take.request.items[0]!, bucket, retryAfterMs })
   }
 
   /** Returns false if it is already gone: a reply can close its recipient, and so withdraw other takes. */
   #remove(take: Take, nowMs: number): boolean {
-    const { target, caller } = take
+    if (take.ended) return false
+    const { caller } = take
     const { group, takes } = caller
-    const ofRecipient = this.#byRecipient.get(target.to)
-    if (ofRecipient?.get(target.id) !== take) return false
-    ofRecipient.delete(target.id)
-    if (ofRecipient.size === 0) this.#byRecipient.delete(target.to)
+    take.ended = true
     take.cancelTimer()
     takes.splice(takes.indexOf(take), 1)
     caller.tokens -= take.cost
@@ -253,11 +236,16 @@ export class WaitingTakes {
   }
 
   /** Whether the take is still valid, and must still wait for the same quota. */
-  #belongsHere({ request, caller }: Take): boolean {
+  #belongsHere({ request, caller, least }: Take): boolean {
     const { replica, validator } = this.#deps
     const { name, view } = caller.group.account
     const { quota, key } = resolveKeyOverride(replica, request.items[0]!)
-    return quota === name && key === null && !view.spec.shadow && !validator.validate(validator.clampItems(request))
+    return (
+      quota === name &&
+      key === null &&
+      !view.spec.shadow &&
+      !validator.validate([{ ...request.items[0]!, cost: least }])
+    )
   }
 
   #resumeMs(item: TakeItem, nowMs: number): number {
@@ -268,7 +256,9 @@ export class WaitingTakes {
 
 const takesOf = ({ callers }: Group): Take[] => [...callers.values()].flatMap(({ takes }) => takes)
 
-function tokenRequestOf(take: Pick<Take, 'request' | 'target' | 'cost' | 'least'>, account: Account): TokenRequest {
-  const { request, target, cost: tokens, least } = take
-  return newTokenRequest([{ account, tokens, least }], target, Number.POSITIVE_INFINITY, 0, null, request.items)
+function tokenRequestOf(
+  { request, cost, least }: Pick<Take, 'request' | 'cost' | 'least'>,
+  account: Account,
+): TokenRequest {
+  return newTakeTokens([{ account, tokens: cost, least }], request, 0)
 }

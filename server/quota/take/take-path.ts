@@ -1,0 +1,552 @@
+/**
+ * The path of every take, from its request to its decision:
+ *
+ *     validate -> resolve -> hold rates -> commit usage -> keep or return the rates -> Decision
+ *
+ * A take whose usage is not counted skips the commit, and stays synchronous if this member has its tokens. A take that
+ * waited, or finds that its quota has changed, starts over at `validate`. README.md in this folder has the reasons.
+ *
+ * Invariants:
+ * - A take gets one decision, unless it is withdrawn.
+ * - An admission is sent only after its usage has committed, unless the quota fails open.
+ * - A denied take has no usage, also from its earlier attempts, and its rates are returned.
+ */
+import {
+  type LimitState,
+  OP,
+  TAKE,
+  type TakeItem,
+  type TakeMode,
+  type TakeRequest,
+  USAGE_REVERSAL_FORMAT,
+  type UsageItem,
+  type UsageOutcome,
+  type UsageReverse,
+  type UsageTake,
+} from '@leasehold/protocol'
+import type { Clock, Telemetry } from '../../ports/index.js'
+import type { Replica } from '../../replica/index.js'
+import { allowancesIn, countedAdmission, countedDenial, ratesIn, renewalMs } from '../allowances/key-state.js'
+import {
+  allowancesOf,
+  isShort,
+  NOT_COUNTED,
+  roomIn,
+  type Standing,
+  standingsOf,
+  timeUntilRoom,
+} from '../allowances/standing.js'
+import { NO_FINGERPRINT, type UsageLog } from '../allowances/usage-log.js'
+import { WindowQueues } from '../allowances/window-queues.js'
+import { type CatchUps, mayAnswerFrom, mayBeOutdated } from '../freshness.js'
+import { resolveKeyOverride } from '../keyed/plans.js'
+import {
+  ABANDONED,
+  type QuotaReplies,
+  type Rejection,
+  SHUTTING_DOWN,
+  SUPERSEDED,
+  TOO_MANY_WAITING,
+  WAITING_BUDGET_USED,
+} from '../replies.js'
+import type { QuotaValidator } from '../validation.js'
+import type { Admission, Decision, Denial, TakeRecipient } from './decision.js'
+import type { OpenTakes } from './open-takes.js'
+import { applyPolicy } from './policy.js'
+import { RateDecisions } from './rate-decisions.js'
+import { type Granted, newRateRequest, type RateResult } from './rate-request.js'
+import type { Rates } from './rates.js'
+import { Take } from './take.js'
+
+export interface TakePathDeps {
+  readonly replica: Replica
+  readonly clock: Clock
+  readonly telemetry: Telemetry
+  readonly replies: QuotaReplies
+  readonly validator: QuotaValidator
+  readonly catchUps: CatchUps
+  readonly open: OpenTakes
+  readonly rates: Rates
+  readonly log: UsageLog
+}
+
+/** The rates have admitted a take. `grant` is null if they were not charged, because a shadow quota lacked tokens. */
+interface Held {
+  readonly admission: Admission
+  readonly items: readonly TakeItem[]
+  readonly grant: Granted | null
+}
+
+const isExhausted = ({ exhausted }: LimitState): boolean => exhausted
+
+export class TakePath {
+  readonly #deps: TakePathDeps
+  readonly #decisions: RateDecisions
+  readonly #windows: WindowQueues
+  readonly #admittedAnyway = { shadow: 0, unavailable: 0 }
+  #closed = false
+
+  constructor(deps: TakePathDeps) {
+    this.#deps = deps
+    this.#decisions = new RateDecisions(deps.replica, deps.replies, deps.rates)
+    this.#windows = new WindowQueues({
+      clock: deps.clock,
+      standingOf: (take) => this.#standingOf(take, take.items[0]!),
+      wake: (take) => this.#wake(take),
+      defer: (work) => deps.open.defer(work),
+    })
+  }
+
+  /** See `QuotaService.take`. `confirmed` is true if this member has just caught up. */
+  take(
+    request: TakeRequest,
+    to: TakeRecipient,
+    id: number,
+    attempt: number,
+    deadlineMs: number,
+    confirmed = false,
+  ): void {
+    const { clock, open } = this.#deps
+    const nowMs = clock.monotonicMs()
+    const take = new Take(request, to, id, attempt, deadlineMs, nowMs)
+    take.confirmed = confirmed
+    if (take.isRead && request.behind !== undefined) open.setBehind(to, request.items[0]!, request.behind)
+    this.#validate(take, nowMs)
+    if (!take.ended && !open.add(take)) this.#reject(take, WAITING_BUDGET_USED)
+  }
+
+  /** Ends a take without a decision. Returns false if it has already ended. One that is in the log may still be charged. */
+  withdraw(take: Take): boolean {
+    if (take.ended) return false
+    const { place } = take
+    take.enter('ended')
+    this.#deps.open.remove(take)
+    if (take.mayWait) this.#windows.remove(take)
+    place?.leave()
+    return true
+  }
+
+  /** Rejects the takes that wait for tokens. Those that may have been charged still get their decision. */
+  close(): void {
+    this.#closed = true
+    for (const take of this.#deps.open.all())
+      if (take.stage === 'rates' || take.stage === 'window' || take.stage === 'woken') this.#reject(take, SHUTTING_DOWN)
+  }
+
+  // 1. Validate
+
+  #validate(take: Take, nowMs = this.#deps.clock.monotonicMs()): void {
+    if (take.ended) return
+    const { validator } = this.#deps
+    take.items = validator.clampItems(take.request)
+    const rejection = this.#closed ? SHUTTING_DOWN : validator.validate(take.items)
+    if (rejection === null) this.#resolve(take, nowMs)
+    else if (!mayBeOutdated(rejection)) this.#reject(take, rejection)
+    else if (take.confirmed) this.#reject(take, take.outage ?? rejection)
+    else this.#catchUp(take, () => this.#validate(take))
+  }
+
+  // 2. Resolve: find the limits that apply, and stop here if an earlier attempt or an allowance already decides.
+
+  #resolve(take: Take, nowMs: number): void {
+    const { replica, log } = this.#deps
+    const isCounted = take.items.some(log.counts)
+    const { abandoned } = take.request
+    if (!isCounted && !abandoned) {
+      if (take.isRead) this.#read(take, undefined)
+      else this.#holdRates(take, NOT_COUNTED, nowMs)
+    } else if (isCounted && abandoned) this.#fence(take, () => this.#reject(take, ABANDONED))
+    else if (take.mayBeRetry && !take.fenced && replica.state.wasTaken(take.fingerprint))
+      this.#fence(take, () => this.#validate(take))
+    else if ((take.isRead || abandoned) && !this.#isCurrent(take, nowMs))
+      this.#catchUp(take, () => this.#validate(take))
+    else if (abandoned) this.#reject(take, take.outage ?? ABANDONED)
+    else {
+      const standings = standingsOf(replica, log, take.items, take.isUpTo)
+      if ('code' in standings) this.#fail(take, standings, null)
+      else if (take.isRead) this.#read(take, standings[0])
+      else if (standings.some(isShort)) this.#lackAllowance(take, standings.find(isShort)!, nowMs)
+      else if (log.isFull && !take.hasWaited) this.#reject(take, TOO_MANY_WAITING)
+      else this.#holdRates(take, standings, nowMs)
+    }
+  }
+
+  /** The take waits for the allowance's next window if that is soon enough, and is denied otherwise. */
+  #lackAllowance(take: Take, standing: Standing, nowMs: number): void {
+    const dueMs = nowMs + timeUntilRoom(standing, standing.needed)
+    if (dueMs < take.untilMs) this.#windows.add(take, standing, dueMs)
+    else if (!this.#isCurrent(take, nowMs)) this.#catchUp(take, () => this.#validate(take))
+    else {
+      const { item } = standing
+      this.#deps.rates.recordDemand(item, nowMs)
+      this.#beforeDenial(take, () =>
+        this.#peekRates(take, { ...item, cost: take.leastOf(item) }, TAKE.peek, (rates, decision) =>
+          this.#denyCounted(take, item, decision, [...rates, ...allowancesOf(standing)]),
+        ),
+      )
+    }
+  }
+
+  // 3. Hold rates
+
+  #holdRates(take: Take, standings: readonly Standing[], nowMs: number): void {
+    const { log, rates } = this.#deps
+    let { items } = take
+    if (standings.length > 0) {
+      for (const { dated } of standings) {
+        const rejection = log.checkRoom(dated)
+        if (rejection === null) continue
+        this.#fail(take, rejection, null)
+        return
+      }
+      if (items.length === 1 && rates.hasNone(items[0]!, nowMs)) {
+        take.request.onTurn?.()
+        rates.recordDemand(items[0]!, nowMs)
+        if (!take.ended) this.#commit(take, null, standings)
+        return
+      }
+      const room = roomIn(standings[0]!)
+      if (take.isUpTo && room < items[0]!.cost) items = [{ ...items[0]!, cost: room }]
+    }
+    let isImmediate = true
+    const request = newRateRequest(items, take.isUpTo, take.deadlineMs, take.wait, (result) => {
+      take.enter('running')
+      // While the take waited, a window may have turned, or its quota may have gained allowances.
+      if (isImmediate) this.#afterRates(take, items, result, standings, nowMs)
+      else this.#afterRates(take, items, result, null, this.#deps.clock.monotonicMs())
+    })
+    take.enter('rates', request)
+    rates.take(request, nowMs)
+    isImmediate = false
+  }
+
+  /** `standings` is null if they may have changed. */
+  #afterRates(
+    take: Take,
+    items: readonly TakeItem[],
+    result: RateResult,
+    standings: readonly Standing[] | null,
+    nowMs: number,
+  ): void {
+    const { log, open, rates } = this.#deps
+    if (result.kind === 'changed' || result.kind === 'outdated') {
+      this.#startOver(take, result.kind)
+      return
+    }
+    const decision = this.#decisions.decide(items, take.request.mode, result, nowMs)
+    const grant = result.kind === 'granted' ? result : null
+    const isCounted = standings === null ? take.items.some(log.counts) : standings.length > 0
+    if (take.ended) rates.giveBack(items, grant, nowMs)
+    else if (!isCounted || decision.outcome === 'failed') {
+      rates.keep(grant, nowMs)
+      this.#decide(take, decision)
+    } else if (decision.outcome === 'denied') this.#beforeDenial(take, () => this.#denyByRates(take, decision))
+    else if (decision.reply.how === 'unavailable') this.#decide(take, decision)
+    else {
+      const held = { admission: decision, items, grant }
+      if (standings !== null || !take.mayWait) this.#commit(take, held, standings)
+      else
+        open.wake(
+          take,
+          () => this.#commit(take, held, null),
+          () => this.#returnRates(held),
+        )
+    }
+  }
+
+  // 4. Commit usage
+
+  /** `held` is null if the take has no rates. */
+  #commit(take: Take, held: Held | null, known: readonly Standing[] | null): void {
+    const { replica, log, validator } = this.#deps
+    const standings = known ?? validator.validate(take.items) ?? standingsOf(replica, log, take.items, take.isUpTo)
+    if ('code' in standings) this.#fail(take, standings, held)
+    else if (standings.length === 0 || standings.some(isShort)) {
+      this.#returnRates(held)
+      this.#validate(take)
+    } else {
+      const tokens = take.isUpTo ? held?.admission.reply.taken : undefined
+      const items = standings.map(({ dated }) => (tokens === undefined ? dated : { ...dated, tokens }))
+      this.#submit(take, this.#usageTake(take, items), (outcome) => {
+        if ('code' in outcome) this.#fail(take, outcome, held)
+        else if (outcome.outcome === 'done' && !outcome.replayed)
+          this.#keepRates(take, held, items, () => this.#admitCounted(take, held, standings[0]!.item, outcome))
+        else {
+          this.#returnRates(held)
+          // This member has now applied whatever made the outcome differ from its own decision.
+          take.confirmed = true
+          take.fenced ||= outcome.outcome === 'denied'
+          this.#afterLookup(take, outcome, () => this.#validate(take))
+        }
+      })
+    }
+  }
+
+  // 5. Keep or return the rates
+
+  /** Shared tokens whose allotment expired during the commit must not be admitted, so they are drawn again. */
+  #keepRates(take: Take, held: Held | null, charged: readonly UsageItem[], admit: () => void): void {
+    const { replica, clock, rates, validator } = this.#deps
+    const nowMs = held?.grant?.holds === undefined ? 0 : clock.monotonicMs()
+    const mayReverse = !take.ended && replica.state.format >= USAGE_REVERSAL_FORMAT
+    if (held === null || !mayReverse || !rates.hasExpired(held.grant, nowMs)) {
+      rates.keep(held?.grant ?? null, nowMs)
+      admit()
+      return
+    }
+    rates.returnShared(held.grant, nowMs)
+    const keys: Held = { ...held, grant: { ...held.grant!, holds: [] } }
+    const items = take.items.filter((item) => resolveKeyOverride(replica, item).key === null)
+    const leaveLog = take.enterLog()
+    const done = (result: RateResult): void =>
+      leaveLog(() => {
+        const atMs = clock.monotonicMs()
+        const isFinal = result.kind !== 'changed' && result.kind !== 'outdated'
+        const decision = isFinal ? this.#decisions.decide(items, TAKE.all, result, atMs) : null
+        rates.keep(result.kind === 'granted' ? result : null, atMs)
+        if (decision?.outcome === 'admitted') admit()
+        else this.#reverse(take, keys, charged, decision)
+      })
+    if (items.length === 0 || validator.validate(items) !== null) done({ kind: 'changed' })
+    else rates.take(newRateRequest(items, false, Number.POSITIVE_INFINITY, null, done), nowMs)
+  }
+
+  /** Takes back the usage of a take that has no shared tokens. Then `decision` holds, or if it is null, the take starts over. */
+  #reverse(take: Take, held: Held, items: readonly UsageItem[], decision: Decision | null): void {
+    const command = { op: OP.usageReverse, principal: '', ...take.fingerprint, attempt: take.attempt, items }
+    this.#submit(take, command, (outcome) => {
+      if ('code' in outcome) this.#reject(take, { code: 'OUTCOME_UNKNOWN', message: NOT_REVERSED })
+      // Another attempt has been admitted on the strength of this one's usage.
+      else if (outcome.replayed) this.#replay(take, outcome)
+      else {
+        this.#returnRates(held)
+        if (decision === null) this.#validate(take)
+        else this.#decide(take, decision)
+      }
+    })
+  }
+
+  #returnRates(held: Held | null): void {
+    if (held !== null) this.#deps.rates.giveBack(held.items, held.grant, this.#deps.clock.monotonicMs())
+  }
+
+  // 6. Decide
+
+  #decide(take: Take, decision: Decision): void {
+    if (!this.withdraw(take)) return
+    const how = decision.outcome === 'admitted' && !take.isRead ? decision.reply.how : null
+    if (how === 'shadow' || how === 'unavailable')
+      this.#deps.telemetry.gauge(`quota_admitted_${how}`, ++this.#admittedAnyway[how])
+    this.#deps.replies.decide(take, decision)
+  }
+
+  #reject(take: Take, rejection: Rejection): void {
+    this.#decide(take, this.#deps.replies.failure(rejection))
+  }
+
+  /** The take cannot be counted. LIMIT_REACHED never fails open, since anyone who chooses keys can cause it. */
+  #fail(take: Take, rejection: Rejection, held: Held | null): void {
+    const { replica, clock, rates } = this.#deps
+    const { items } = take
+    const { code } = rejection
+    const nowMs = clock.monotonicMs()
+    const mayBeCharged = code === 'OUTCOME_UNKNOWN'
+    const isOutage = take.request.mode !== TAKE.peek && (code === 'NO_QUORUM' || mayBeCharged)
+    const obstacle = isOutage ? 'outage' : code === 'LIMIT_REACHED' ? 'limit' : null
+    const ruling = obstacle && applyPolicy(replica, items, obstacle, nowMs)
+    // If it was charged, a retry is admitted without asking the rates again.
+    if (typeof ruling === 'string' || mayBeCharged) rates.keep(held?.grant ?? null, nowMs)
+    else this.#returnRates(held)
+    if (typeof ruling === 'string') {
+      const item = items[0]!
+      const standing = this.#standingOf(take, item)
+      const limits = [...this.#ratesIn(item, held?.admission), ...(standing ? allowancesOf(standing, 0) : [])]
+      const taken = take.isRead ? 0 : (held?.admission.reply.taken ?? item.cost)
+      this.#decide(take, countedAdmission(item, { taken, how: ruling }, this.#isShadow(item), limits, null))
+    } else if (ruling === null || mayBeCharged) this.#reject(take, rejection)
+    else this.#beforeDenial(take, () => this.#decide(take, this.#decisions.suspended(ruling)))
+  }
+
+  /** `item` is the first whose usage is counted. */
+  #admitCounted(take: Take, held: Held | null, item: TakeItem, { taken, atMs, usage }: UsageOutcome): void {
+    const rates = held?.admission
+    if (item !== take.items[0]) {
+      this.#decide(take, { ...rates!, reply: { ...rates!.reply, takenAtMs: atMs } })
+      return
+    }
+    const surplus = take.isUpTo && held?.grant ? held.grant.tokens - taken : 0
+    if (surplus > 0) this.#deps.rates.refund(item, surplus)
+    const isOver = usage.some(({ limit, used }) => limit !== null && used > limit)
+    const admitted = { taken, how: isOver ? 'shadow' : (rates?.reply.how ?? 'key'), takenAtMs: atMs } as const
+    const limits = this.#ratesIn(item, rates).concat(allowancesIn(usage, atMs, 0))
+    const over = isOver ? item : (rates?.item ?? item)
+    this.#decide(take, countedAdmission(over, admitted, this.#isShadow(item), limits, rates?.reply ?? null))
+  }
+
+  #denyByRates(take: Take, denial: Denial): void {
+    const item = take.items.find(({ quota, key }) => quota === denial.reply.quota && key === denial.item.key)
+    const standing = item && this.#standingOf(take, item)
+    if (!standing) this.#decide(take, denial)
+    else this.#denyCounted(take, item, denial, [...this.#ratesIn(item, denial), ...allowancesOf(standing)])
+  }
+
+  /** `rates` is what the item's rates say, which may be a denial too. */
+  #denyCounted(take: Take, item: TakeItem, rates: Decision | null, limits: readonly LimitState[]): void {
+    const renewsInMs = this.#deps.replies.withJitter(renewalMs(limits, isExhausted))
+    this.#decide(take, countedDenial(item, limits, rates?.outcome === 'denied' ? rates.reply : null, renewsInMs))
+  }
+
+  // Peeks and checks
+
+  /** `standing` is undefined if the item's usage is not counted. */
+  #read(take: Take, standing: Standing | undefined): void {
+    const { mode } = take.request
+    const item = take.items[0]!
+    if (standing === undefined) {
+      this.#askRates(take, item, mode, (decision) => this.#decide(take, decision))
+      return
+    }
+    const allowances = allowancesOf(standing)
+    const isDenied = allowances.some(isExhausted)
+    if (take.outage !== null && (mode === TAKE.peek || !isDenied)) {
+      this.#fail(take, take.outage, null)
+      return
+    }
+    this.#peekRates(take, item, mode, (rates, decision) => {
+      const limits = [...rates, ...allowances]
+      if (decision?.outcome === 'denied' || (isDenied && !standing.shadow))
+        this.#denyCounted(take, item, decision, limits)
+      else if (decision?.outcome === 'failed') this.#decide(take, decision)
+      else {
+        const how = isDenied ? 'shadow' : (decision?.reply.how ?? 'key')
+        this.#decide(take, countedAdmission(item, { taken: 0, how }, standing.shadow, limits, decision?.reply ?? null))
+      }
+    })
+  }
+
+  /** Reads the rates of an item whose usage is counted. `done` receives null if it has none, or they cannot be read. */
+  #peekRates(
+    take: Take,
+    item: TakeItem,
+    mode: TakeMode,
+    done: (rates: readonly LimitState[], decision: Decision | null) => void,
+  ): void {
+    if (take.ended) return
+    const { clock, rates, validator } = this.#deps
+    const isUnreadable = take.outage !== null || this.#closed || validator.validate([item]) !== null
+    if (isUnreadable || rates.hasNone(item, clock.monotonicMs())) done([], null)
+    else this.#askRates(take, item, mode, (decision) => done(this.#ratesIn(item, decision), decision))
+  }
+
+  #askRates(take: Take, item: TakeItem, mode: TakeMode, done: (decision: Decision) => void): void {
+    const { clock, rates } = this.#deps
+    take.enter('reading')
+    rates.peek(item, clock.monotonicMs(), (result) => {
+      take.enter('running')
+      if (result.kind === 'changed' || result.kind === 'outdated') this.#startOver(take, result.kind)
+      else done(this.#decisions.decide([item], mode, result, clock.monotonicMs()))
+    })
+  }
+
+  // Retries
+
+  /** Calls `deny` once no earlier attempt can have been charged. */
+  #beforeDenial(take: Take, deny: () => void): void {
+    const { fingerprint, attempt, request } = take
+    if (take.fenced || fingerprint === NO_FINGERPRINT) deny()
+    // An earlier poll of a waiting take may have been withdrawn while it was in the log.
+    else if (attempt > 1 || (request.ageMs && !request.countsAttempts)) this.#fence(take, deny)
+    // Over HTTP, a retry need not say that it is one.
+    else if (take.confirmed || request.countsAttempts) deny()
+    else this.#catchUp(take, () => (this.#deps.replica.state.wasTaken(fingerprint) ? this.#fence(take, deny) : deny()))
+  }
+
+  /** Looks for an earlier attempt in the log's order, and keeps one that is still on its way from being charged. */
+  #fence(take: Take, otherwise: () => void): void {
+    this.#submit(take, this.#usageTake(take, []), (outcome) => {
+      take.confirmed = take.fenced = true
+      if ('code' in outcome) this.#reject(take, outcome)
+      else this.#afterLookup(take, outcome, otherwise)
+    })
+  }
+
+  #afterLookup(take: Take, outcome: UsageOutcome, otherwise: () => void): void {
+    if (outcome.outcome === 'superseded') this.#reject(take, SUPERSEDED)
+    else if (outcome.outcome === 'done') this.#replay(take, outcome)
+    else otherwise()
+  }
+
+  /** Admits a take that has already been charged. */
+  #replay(take: Take, { taken, atMs }: UsageOutcome): void {
+    const item = take.items[0]!
+    this.#peekRates(take, item, TAKE.peek, (rates) => {
+      const standing = this.#standingOf(take, item)
+      const limits = [
+        ...rates.map((rate) => ({ ...rate, exhausted: false })),
+        ...(standing ? allowancesOf(standing, 0) : []),
+      ]
+      const admitted = { taken: take.isUpTo ? taken : item.cost, how: 'key', takenAtMs: atMs } as const
+      this.#decide(take, countedAdmission(item, admitted, this.#isShadow(item), limits, null))
+    })
+  }
+
+  #usageTake({ fingerprint: { id, check }, attempt, isUpTo }: Take, items: readonly UsageItem[]): UsageTake {
+    return { op: OP.usageTake, principal: '', id, check, attempt, upTo: isUpTo, items }
+  }
+
+  #submit(take: Take, command: UsageTake | UsageReverse, done: (outcome: UsageOutcome | Rejection) => void): void {
+    const leaveLog = take.enterLog()
+    const deadlineMs = command.op === OP.usageTake ? take.deadlineMs : Number.POSITIVE_INFINITY
+    this.#deps.log.submit(command, deadlineMs, (outcome) => leaveLog(() => done(outcome)))
+  }
+
+  // Starting over
+
+  #startOver(take: Take, cause: 'changed' | 'outdated'): void {
+    if (take.ended) return
+    if (cause === 'changed') this.#wake(take)
+    else this.#catchUp(take, () => (take.outage === null ? this.#validate(take) : this.#fail(take, take.outage, null)))
+  }
+
+  #wake(take: Take): void {
+    take.confirmed = false
+    take.outage = null
+    this.#deps.open.wake(take, () => this.#validate(take))
+  }
+
+  #isCurrent(take: Take, nowMs: number): boolean {
+    return take.confirmed || mayAnswerFrom('state', this.#deps.replica, nowMs)
+  }
+
+  /** Waits until this member has caught up. If it cannot, `take.outage` is set. */
+  #catchUp(take: Take, then: () => void): void {
+    if (take.ended) return
+    const { catchUps } = this.#deps
+    take.enter('catchingUp', { leave: () => catchUps.forget(take) })
+    catchUps.add(take, (outage) => {
+      take.enter('running')
+      take.confirmed = true
+      take.outage = outage
+      then()
+    })
+  }
+
+  // The state of an item
+
+  /** Null if the take is invalid, or the item's usage is not counted or cannot be dated. */
+  #standingOf({ items, isUpTo }: Take, item: TakeItem): Standing | null {
+    const { replica, log, validator } = this.#deps
+    const standings = validator.validate(items) ?? standingsOf(replica, log, items, isUpTo)
+    return 'code' in standings ? null : (standings.find((one) => one.item === item) ?? null)
+  }
+
+  #ratesIn(item: TakeItem, decision: Decision | null | undefined): readonly LimitState[] {
+    return !decision || decision.outcome === 'failed' ? [] : ratesIn(decision.reply, this.#deps.rates.of(item))
+  }
+
+  #isShadow({ quota }: TakeItem): boolean {
+    return this.#deps.replica.state.quota(quota)?.spec.shadow === true
+  }
+}
+
+const NOT_REVERSED = 'the take has no tokens of its shared quota, but may still be charged to its allowances; retry it'
