@@ -30,6 +30,7 @@ import {
   type Query,
   REVISION,
   type Sender,
+  sessionTake,
   TAKE_WAIT_MS_MIN,
   type TakeRequest,
   withoutAllowanceDefaults,
@@ -332,26 +333,10 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
   }
 
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
-  #takeOf(
-    { take, waitMs, ageMs, abandoned, retriesWithinMs, denied, behind }: Message<'take'>,
-    { id }: Header,
-  ): TakeRequest {
-    if (this.#sink.notify === undefined) return take
-    const { mode, items } = take
+  #takeOf(message: Message<'take'>, { id }: Header): TakeRequest {
+    if (this.#sink.notify === undefined) return message.take
     this.#sessionKey ||= `${this.#sender.principal} ${this.#sender.scope}`
-    return {
-      mode,
-      items,
-      waitMs,
-      ageMs,
-      abandoned,
-      retriesWithinMs,
-      denied,
-      behind,
-      idempotencyKey: this.#sessionKey,
-      requestId: id,
-      countsAttempts: true,
-    }
+    return sessionTake(message, this.#sessionKey, id)
   }
 
   #submitDraw(request: DrawRequest, header: Header): void {

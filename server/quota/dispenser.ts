@@ -18,6 +18,7 @@ import { LEADER_UNAVAILABLE, type QuotaReplies, type Rejection, TOO_MANY_ALLOTME
 import { Account } from './shared/account.js'
 import { ClientAllotments } from './shared/client-allotments.js'
 import { ClientWaits } from './shared/client-waits.js'
+import type { PollPlace } from './shared/poll-place.js'
 import type { Hold, TokenBalance } from './shared/token-balance.js'
 import { type Bucket, bucketOf, CHANGED } from './take/rate-request.js'
 import type { QuotaValidator } from './validation.js'
@@ -71,6 +72,7 @@ export class Dispenser {
     if (request.take === null) this.replyToClient(request, tokens, nowMs)
     else {
       account.spend(tokens, nowMs)
+      pollPlaceOf(request, account)?.served(least, nowMs)
       request.take.done({ kind: 'granted', tokens, how: account.how, bucket: this.#afterTake(needs[0]!, nowMs) })
     }
     return true
@@ -85,6 +87,7 @@ export class Dispenser {
     const holds: Hold[] = []
     for (const need of needs) {
       if (lacking.includes(need)) continue
+      pollPlaceOf(request, need.account)?.served(need.least, nowMs)
       if (need.account instanceof Account) holds.push(need.account.hold(need.tokens, nowMs))
       else need.account.spend(need.tokens, nowMs)
     }
@@ -123,11 +126,13 @@ export class Dispenser {
     const { needs, take } = request
     const bucketOfNeed = ({ account, least }: Need) => this.bucket(account, least, account.fullInMs?.(nowMs))
     const need = bottleneck(request)
+    const retryAtMs = this.#retryAtMs(request, nowMs)
+    pollPlaceOf(request, need.account)?.denied(need.least, request.sinceMs, retryAtMs, nowMs)
     take.done({
       kind: 'lacking',
       item: (needs.length > 1 && this.#validator.itemsOf(take.items, need.account)[0]) || take.items[0]!,
       bucket: bucketOfNeed(need),
-      retryAfterMs: this.#retryAtMs(request, nowMs) - nowMs,
+      retryAfterMs: retryAtMs - nowMs,
       ...(need !== needs[0] && { first: bucketOfNeed(needs[0]!) }),
     })
   }
@@ -229,7 +234,7 @@ export class Dispenser {
       if (!pending.all.has(request)) continue
       if (!this.serve(request, nowMs)) {
         // A request that also awaits another response is not denied until that has arrived.
-        if (request.awaiting !== 0 || askAgain(request)) continue
+        if (request.awaiting !== 0 || askAgain(request, nowMs)) continue
         if (request.take !== null && request.needs.some(isGone)) request.take.done(CHANGED)
         else this.deny(request, nowMs)
       }
@@ -270,15 +275,27 @@ const isOptional = ({ needs }: TokenRequest, { account }: Need): boolean =>
 const lacks = (request: TokenRequest, need: Need): boolean =>
   need.account.free < need.least && !isOptional(request, need)
 
+/** Null unless the request is a take from a shared quota that has no time to wait. */
+export function pollPlaceOf({ take }: TokenRequest, account: TokenBalance): PollPlace | null {
+  return account instanceof Account && take !== null && !take.wait?.untilMs ? account.polls : null
+}
+
+/** See `PollPlace.awaitDraw`. */
+export function awaitsTurn(request: TokenRequest, nowMs: number): boolean {
+  const [need, other] = request.needs as readonly [Need, Need?]
+  if (other !== undefined || isGone(need)) return false
+  return pollPlaceOf(request, need.account)?.awaitDraw(need.least, request.sinceMs, nowMs) === true
+}
+
 const isGone = ({ account }: Need): boolean => account instanceof Account && account.isGone
 
 /**
  * A request is denied only if a response has shown a shortage. Otherwise it counted on tokens of this member that have
  * since gone elsewhere, and this makes it part of the next draw or request to the leader.
  */
-function askAgain(request: TokenRequest): boolean {
+function askAgain(request: TokenRequest, nowMs: number): boolean {
   const lacking = request.needs.filter((need) => lacks(request, need))
-  if (lacking.some(({ account }) => account.wasShort)) return false
+  if (lacking.some(({ account, least }) => account.wasShortOf(least)) && !awaitsTurn(request, nowMs)) return false
   for (const { account } of lacking) request.awaiting |= awaitedFor(account)
   if ((request.awaiting & AWAITING.draw) !== 0) request.drawSeq = 0
   if ((request.awaiting & AWAITING.keys) !== 0) request.keySeq = 0

@@ -66,6 +66,9 @@ export const QUOTA_LIMITS = {
   holdMs: 200,
   /** A queued client polls at least this often. It loses its place if it is late by the same amount again. */
   pollMsMax: 1_000,
+  /** A turn of the callers that poll is kept for at least this long, and this share of the time to refill its cost. */
+  pollKeepMsMin: 50,
+  pollKeepShare: 0.1,
   /** Interval at which the leader is reminded of a queue's oldest waiters. */
   announceMs: 500,
   /** Maximum number of waiters per queue whose age is reported to the leader. */

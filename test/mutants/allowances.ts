@@ -2,6 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const SIMULATION = { tests: ['test/simulation/allowances.long.ts'], timeoutMs: 600_000 }
+const PATH = ['test/quota/take-path.test.ts']
 const WAITING = ['test/client/quota/key-waiting-usage.test.ts']
 
 export const allowanceMutants: readonly Mutant[] = [
@@ -39,5 +40,26 @@ export const allowanceMutants: readonly Mutant[] = [
     find: 'call.id ||= this.#newId()',
     replace: 'call.id = this.#newId()',
     tests: WAITING,
+  },
+  {
+    name: 'allowance: shared tokens are admitted after their allotment has expired',
+    violates: 'no interval admits more than the burst plus the refill',
+    find: 'return expirations === this.#expirations',
+    replace: 'return expirations === this.#expirations || tokens === 2',
+    tests: PATH,
+  },
+  {
+    name: 'allowance: a replayed take is reversed',
+    violates: 'recorded usage equals what was acknowledged',
+    find: 'recentTakes.find(replayMarkOf(command)) !== null',
+    replace: 'recentTakes.find(replayMarkOf(command)) === undefined',
+    tests: ['test/machine/allowances/usage.test.ts'],
+  },
+  {
+    name: 'allowance: a leader answers from its own usage',
+    violates: 'a deposed leader does not deny from outdated state',
+    find: "source === 'state' ? replica.isOnlyMember",
+    replace: "source === 'state' ? replica.leads",
+    tests: PATH,
   },
 ]

@@ -34,7 +34,7 @@ export class KeyAccount implements TokenBalance {
   unused = 0
   waiting = 0
   exhaustedUntilMs = 0
-  wasShort = false
+  #wasShort = false
   /** The leader's last response was that this member has another version of the quota. */
   isOutdated = false
   /** Tokens left in the leader's bucket, as of its last response. */
@@ -64,6 +64,10 @@ export class KeyAccount implements TokenBalance {
     return tokens <= this.remaining ? 0 : this.exhaustedUntilMs
   }
 
+  wasShortOf(tokens: number): boolean {
+    return this.#wasShort && this.remaining < tokens
+  }
+
   fullInMs(nowMs: number): number {
     return Math.ceil(Math.max(0, this.#fullAtMs - nowMs))
   }
@@ -76,7 +80,7 @@ export class KeyAccount implements TokenBalance {
     if (this.free > 0 && nowMs >= this.#heldUntilMs) {
       this.unused += this.free
       this.free = 0
-      this.wasShort = false
+      this.#wasShort = false
     }
     return this.free
   }
@@ -102,7 +106,7 @@ export class KeyAccount implements TokenBalance {
     this.isOutdated = refusal === 'outdated'
     if (this.isOutdated) return
     this.freeAt(nowMs)
-    this.wasShort = retryAfterMs > 0
+    this.#wasShort = retryAfterMs > 0
     this.free += granted
     this.#leaderRemaining = remaining
     this.#updatedMs = nowMs

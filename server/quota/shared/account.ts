@@ -20,6 +20,7 @@ import {
 import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { ClientAllotment } from './client-allotments.js'
+import { PollPlace } from './poll-place.js'
 import type { Hold, TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
@@ -36,7 +37,10 @@ export class Account implements TokenBalance {
   bandwidths: readonly Bandwidth[] = []
   /** The refill rate of the slowest bandwidth of the quota and its ancestors, in tokens per millisecond. */
   refillPerMs = 0
+  /** The smallest burst among them. */
+  burst = 0
   readonly queue = new WaitQueue(this)
+  readonly polls = new PollPlace(this)
   /** The ID of the member's allotment, or 0 if it has none. */
   allotmentId = 0
   drawn = 0
@@ -100,6 +104,7 @@ export class Account implements TokenBalance {
     this.view = view
     this.version = version
     this.bandwidths = chain.flatMap(({ spec }) => spec.bandwidths)
+    this.burst = Math.min(...chain.map(({ spec }) => burstOf(spec)))
     this.refillPerMs = Math.min(...chain.map(({ spec }) => tokensPerMsOf(spec)))
     this.exhaustedUntilMs = 0
     this.#flows = []
@@ -115,8 +120,8 @@ export class Account implements TokenBalance {
     return this.free + this.available
   }
 
-  get wasShort(): boolean {
-    return this.exhaustedUntilMs > 0 || this.isGone
+  wasShortOf(tokens: number): boolean {
+    return (this.exhaustedUntilMs > 0 && this.remaining < tokens) || this.isGone
   }
 
   /** Records a request, whether or not it is admitted. `least` is the smallest grant that would be useful to it. */

@@ -54,6 +54,7 @@ export class QueueService {
       for (const { needs } of others) for (const need of needs) if (need.account === account) wants.push(need.tokens)
     const extras = shareEqually(account.free, wants)
     for (const [index, waiter] of ready.entries()) this.#deliver(account, waiter, extras[index]!, nowMs)
+    if (account.waiting > 0) account.polls.collect(1)
     for (const waiter of account.queue.all()) this.#release(account, waiter, nowMs)
   }
 
@@ -65,7 +66,7 @@ export class QueueService {
       const undecided = queue.drawing || queue.dueMs <= nowMs
       for (const waiter of queue.all()) {
         const { request, untilMs } = waiter
-        if (request === null && nowMs >= untilMs) queue.leave(waiter)
+        if (request === null && nowMs >= untilMs) queue.passOn(waiter)
         else if (!undecided) this.#release(account, waiter, nowMs)
       }
       if (!queue.isActive(nowMs)) this.accounts.delete(account)
@@ -86,6 +87,7 @@ export class QueueService {
     const { queue } = account
     const tokens = Math.min(waiter.tokens, waiter.cost + extra)
     queue.leave(waiter)
+    queue.servedMs = nowMs
     if (waiter.spend !== undefined) {
       waiter.spend(tokens, nowMs)
       return

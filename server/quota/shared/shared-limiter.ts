@@ -8,6 +8,7 @@
 import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
 import type { DrawResult } from '../../replica/index.js'
 import type { QuotaActivity } from '../activity/quota-activity.js'
+import { awaitsTurn } from '../dispenser.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import {
   AWAITING,
@@ -134,6 +135,13 @@ export class SharedLimiter {
     if (needs.length > 1 || !(account instanceof Account) || !this.queues.accounts.has(account)) return false
     if (session !== null && !account.repliedSessions.has(session)) return false
     return account.exhaustedUntilMs > 0 && account.queue.dueMs <= nowMs + L.cycleMsMax
+  }
+
+  /** Lets a take without a wait use the place of the callers that poll, if their tokens are due soon. */
+  joinsAsPoll(request: TokenRequest, nowMs: number): boolean {
+    if (!awaitsTurn(request, nowMs)) return false
+    this.activateQueue(request.needs[0]!.account as Account, nowMs)
+    return true
   }
 
   /** Whether there is no leader, or the draw in flight is overdue. */
@@ -295,6 +303,8 @@ export class SharedLimiter {
       this.inClients.tick(nowMs) || this.#drawSeq !== 0 || this.#pauseNotifier.isActive || this.callers.isActive
     for (const account of this.accounts.all()) {
       account.updateDemand(nowMs)
+      // Callers that poll may have opened the queue.
+      if (account.queue.size > 0) this.queues.accounts.add(account)
       const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
       // The draw in flight may count on them.
       if (nowMs - account.usedMs >= idleMs && account.waiting === 0 && account.freeAt(nowMs) > 0) account.returnFree()

@@ -24,8 +24,8 @@ export interface TokenBalance {
   nextMs?(nowMs: number): number
   /** Time until the bucket is full, if that cannot be derived from `remaining`: a key may be in debt. */
   fullInMs?(nowMs: number): number
-  /** Whether the last response explains a lack of free tokens. If not, asking again may get them. */
-  readonly wasShort: boolean
+  /** Whether the last response showed that so many are not available. If not, asking again may get them. */
+  wasShortOf(tokens: number): boolean
   /** Number of pending requests that need tokens from it. */
   waiting: number
   /** Expires tokens that were held too long, and returns how many may be spent now. */

@@ -58,6 +58,8 @@ export class WaitQueue {
   #lastJoinMs = Number.NEGATIVE_INFINITY
   /** True if a waiter has regained an earlier place, to which the next draw moves it. */
   #unsorted = false
+  /** When a waiter last got its tokens. */
+  servedMs = Number.NEGATIVE_INFINITY
   /** True while the draw in flight has this queue's demands. */
   drawing = false
 
@@ -73,6 +75,10 @@ export class WaitQueue {
   get first(): Waiter | null {
     for (const waiter of this.#waiters.values()) if (waiter.assigned === 0) return waiter
     return null
+  }
+
+  get size(): number {
+    return this.#waiters.size
   }
 
   get(session: object): Waiter | undefined {
@@ -124,6 +130,14 @@ export class WaitQueue {
     if (waiter.announced) this.#withdrawn = true
     this.#unassign(waiter)
     this.#waiters.delete(waiter.session)
+  }
+
+  /** Removes a waiter that has not collected its tokens, so that the next one gets them. */
+  passOn(waiter: Waiter): void {
+    if (waiter.assigned > 0) this.wake()
+    // The leader may be setting tokens aside for it.
+    if (waiter.announced) this.#announcedMs = Number.NEGATIVE_INFINITY
+    this.leave(waiter)
   }
 
   /** Discards the assigned tokens, because the member's allotment has expired. */

@@ -124,7 +124,7 @@ export class OpenTakes {
   setBehind(to: TakeRecipient, { quota, key, plan, cost }: TakeItem, behind: number): void {
     for (const take of this.#waiting.get(quota)?.get(key) ?? []) {
       const item = take.request.items[0]!
-      if (take.to === to && item.plan === plan && item.cost === cost) take.behind = behind
+      if (take.to === to && item.plan === plan && take.leastOf(item) === cost) take.behind = behind
     }
   }
 

@@ -14,7 +14,7 @@ import {
 import type { Clock, Random, Telemetry } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import type { QuotaActivity } from '../activity/quota-activity.js'
-import { Dispenser } from '../dispenser.js'
+import { Dispenser, pollPlaceOf } from '../dispenser.js'
 import type { AdjustmentOutcome } from '../keyed/adjustment-forwarder.js'
 import { KeyAccount } from '../keyed/key-account.js'
 import { KeyedLimiter } from '../keyed/keyed-limiter.js'
@@ -109,6 +109,7 @@ export class Rates {
       return
     }
     const pending = newTakeTokens(needs, request, nowMs)
+    for (const { account, least } of needs) pollPlaceOf(pending, account)?.collect(least)
     const isFirst = this.#dispenser.isFirstInLine(pending)
     if (isFirst) this.keyed.fetchLocally(pending, nowMs)
     if (isFirst && this.#dispenser.serve(pending, nowMs)) this.shared.prefetchIfLow(needs, nowMs)
@@ -349,7 +350,7 @@ export class Rates {
 
   /** Queues a request that cannot be served from local tokens, unless it can be rejected right away. */
   #wait(request: TokenRequest, nowMs: number): void {
-    const joinsQueueDraw = this.shared.joinsQueueDraw(request, nowMs)
+    const joinsQueueDraw = this.shared.joinsAsPoll(request, nowMs) || this.shared.joinsQueueDraw(request, nowMs)
     if (!joinsQueueDraw && this.#denyIfExhausted(request, nowMs)) return
     if ((request.awaiting & AWAITING.draw) !== 0 && this.shared.isUnavailable(nowMs))
       this.#dispenser.replyUnavailable(request)

@@ -1,0 +1,238 @@
+/** Where shared tokens, the rates of keys and allowances meet in one take, and where a member's state is outdated. */
+import { checkQuotaSpec, OP, TAKE, type TakeItem, USAGE_REVERSAL_FORMAT } from '@leasehold/protocol'
+import { CHANNEL } from '@leasehold/server/ports'
+import { createQuotas, QUOTA_LIMITS as L } from '@leasehold/server/quota'
+import t from '#tap'
+import { Cluster } from '../etcd/support/cluster.js'
+import { ModelCluster } from '../etcd/support/model-cluster.js'
+import { startCluster } from '../replica/support/cluster.js'
+import type { MemoryCluster, PeerNetwork } from '../support/memory-cluster.js'
+import { raftEngine } from '../support/memory-member.js'
+import { Allowances, type Caller } from './allowances/fixture.js'
+
+type Fixture = Allowances<MemoryCluster<PeerNetwork>>
+
+const shared = (cost = 1, quota = 'shared'): TakeItem => ({ quota, key: null, cost })
+const both = (key = 'k', cost = 1) => ({ items: [{ quota: 'q', key, cost }, shared(cost)] })
+const setShared = (f: Fixture, spec: object, name = 'shared') =>
+  f.command({ op: OP.quotaSet, name, spec: checkQuotaSpec(spec) })
+const times = <T>(count: number, start: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => start(at))
+
+function tally(outcomes: readonly string[]): Record<string, number> {
+  const counts: Record<string, number> = {}
+  for (const outcome of outcomes) counts[outcome] = (counts[outcome] ?? 0) + 1
+  return counts
+}
+
+const outcomesOf = (callers: readonly Caller[]) => tally(callers.map(({ outcome }) => outcome))
+
+/** Delays the usage of the takes that a member submits, as a slow log would. */
+function delayUsage(f: Fixture, at: number, ms: number): void {
+  const { replica, clock } = f.cluster.members[at]!
+  const submit = replica.submit.bind(replica)
+  replica.submit = (command, ...rest) => {
+    if (command.op === OP.usageTake) clock.after(ms, () => submit(command, ...rest))
+    else submit(command, ...rest)
+  }
+}
+
+for (const members of [1, 3])
+  t.test(`with ${members} members, takes that an allowance denies cost no other limit anything`, async (t) => {
+    const f = await Allowances.of(members, { bandwidths: ['100/h'], allowances: ['10/month'] })
+    await setShared(f, { bandwidths: ['100/h'] })
+    const free = await f.answered(...times(100, () => f.start(1, both())))
+    t.strictSame(tally(free), { 'took 1': 10, 'denied by month': 90 })
+    await f.cluster.advance(2_000)
+    t.strictSame(await f.left(), { '1h': 90, month: 0 })
+    t.equal(await f.take(1, { at: f.leader, items: [shared(90)] }), 'took 90 by exact')
+  })
+
+t.test('a take whose shared tokens expire during its commit', async (t) => {
+  async function start(rate: string, holdFormat?: number) {
+    const f = await Allowances.on(await startCluster(3, 1, holdFormat === undefined ? {} : { holdFormat }))
+    await f.set({ bandwidths: ['10/h'], allowances: ['10/month'] })
+    await setShared(f, { bandwidths: [rate] })
+    delayUsage(f, f.follower, 6_000)
+    return { f, take: f.start(2, { ...both('k', 2), idempotencyKey: 'one' }) }
+  }
+  t.test('draws them again', async (t) => {
+    const { f, take } = await start('5/d')
+    t.strictSame([await f.answered(take), f.usage()], [['took 2'], ['k month 2']])
+    t.strictSame(
+      [await f.take(1, { items: [shared(2)] }), await f.take(1, { items: [shared()] })],
+      ['denied by ', 'took 1 by exact'],
+    )
+  })
+  t.test('is reversed if there are none, and can be repeated later', async (t) => {
+    const { f, take } = await start('2/min')
+    t.strictSame([await f.answered(take), f.usage()], [['denied by '], []])
+    await f.cluster.advance(100)
+    t.strictSame(await f.left(), { '1h': 10, month: 10 })
+    await f.cluster.advance(60_000)
+    t.equal(await f.take(2, { ...both('k', 2), at: f.leader, idempotencyKey: 'one' }), 'took 2')
+    t.strictSame(f.usage(), ['k month 2'])
+  })
+  t.test('keeps its usage if a retry has been admitted', async (t) => {
+    const { f, take } = await start('2/d')
+    const { replica, clock } = f.cluster.members[f.follower]!
+    const submit = replica.submit.bind(replica)
+    replica.submit = (command, ...rest) =>
+      void clock.after(command.op === OP.usageReverse ? 1_000 : 0, () => submit(command, ...rest))
+    await f.cluster.advance(6_500)
+    t.equal(await f.take(2, { ...both('k', 2), at: f.leader, idempotencyKey: 'one', attempt: 2 }), 'took 2')
+    t.strictSame([await f.answered(take), f.usage()], [['took 2'], ['k month 2']])
+  })
+  t.test('is admitted before every member can reverse it', async (t) => {
+    const { f, take } = await start('2/d', USAGE_REVERSAL_FORMAT - 1)
+    t.strictSame([await f.answered(take), f.usage()], [['took 2'], ['k month 2']])
+  })
+})
+
+t.test('a take is not denied because tokens that it counted on became idle during its draw', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['1/s'] })
+  await setShared(f, { bandwidths: ['1000/s:10000'] })
+  const outcomes: string[] = []
+  for (let pauseMs = L.idleMs - 100; pauseMs < L.idleMs + 200; pauseMs += 3) {
+    outcomes.push(await f.take(1, { items: [shared(pauseMs % 2 === 0 ? 40 : 25)] }))
+    await f.cluster.advance(pauseMs)
+  }
+  t.strictSame(tally(outcomes), { 'took 40 by exact': 50, 'took 25 by exact': 50 })
+})
+
+t.test('takes from several quotas that arrive together are all admitted if there are tokens', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['1000/s'] })
+  await setShared(f, { bandwidths: ['1000/s'] })
+  const takes: Caller[] = []
+  for (let round = 0; round < 100; round++) {
+    takes.push(...times(1 + (round % 4), (at) => f.start(1, at === 1 ? { items: [shared(3)] } : both(`k${at}`, 3))))
+    await f.cluster.advance(round % 7 === 0 ? 60 : 0.4)
+  }
+  t.strictSame(Object.keys(tally(await f.answered(...takes))).sort(), ['took 3', 'took 3 by exact'])
+})
+
+t.test('a shadow quota does not deny a take that also names an enforced one', async (t) => {
+  for (const [members, isKeyShadow] of [
+    [1, true],
+    [3, true],
+    [3, false],
+  ] as const) {
+    const f = await Allowances.of(members, { bandwidths: [isKeyShadow ? '1/h' : '3/h'], shadow: isKeyShadow })
+    await setShared(f, { bandwidths: [isKeyShadow ? '3/h' : '1/h'], shadow: !isKeyShadow })
+    const outcomes: string[] = []
+    while (outcomes.length < 4) outcomes.push(await f.take(1, both()))
+    t.strictSame(outcomes, ['took 1', 'took 1 by shadow', 'took 1 by shadow', 'denied by '])
+  }
+})
+
+for (const [kind, options] of Object.entries({
+  takes: {},
+  'waiting takes': { waitMs: 1_000 },
+  checks: { mode: TAKE.check },
+}))
+  t.test(`${kind} at a lagging follower are subject to an allowance that it does not know yet`, async (t) => {
+    const f = await Allowances.of(3, { bandwidths: ['1000/min'] })
+    const { peer } = f.cluster.members[f.follower]!
+    await f.take(1)
+    // The follower can ask the leader for tokens, but gets no entries.
+    f.cluster.network.before = ({ to, channel }) => to !== peer || channel === CHANNEL.forward
+    await f.set({ bandwidths: ['1000/min'], allowances: [kind === 'checks' ? '0/month' : '5/month'] })
+    t.equal(f.cluster.members[f.follower]!.replica.state.quota('q')!.spec.allowances?.length ?? 0, 0, 'it lags')
+    const takes = times(30, () => f.start(1, options))
+    await f.cluster.advance(100)
+    f.cluster.network.before = () => true
+    const expected =
+      kind === 'checks' ? [{ 'denied by month': 30 }, []] : [{ 'took 1': 5, 'denied by month': 25 }, ['k month 5']]
+    t.strictSame([tally(await f.answered(...takes)), f.usage()], expected)
+  })
+
+const ENGINES = {
+  Raft: (electionTimeoutMs: number) =>
+    new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3, electionTimeoutMs) }),
+  etcd: (electionTimeoutMs: number) => Object.assign(new ModelCluster(), { setup: { electionTimeoutMs } }),
+}
+
+for (const [engine, create] of Object.entries(ENGINES))
+  for (const electionTimeoutMs of [150, 300, 2_000])
+    t.test(
+      `${engine}, ${electionTimeoutMs} ms: a leader that was paused does not deny from its old usage`,
+      async (t) => {
+        const cluster = create(electionTimeoutMs)
+        t.teardown(() => cluster.close())
+        const f = await Allowances.on(await cluster.start(3))
+        await f.set({ allowances: ['1/month'], plans: { pro: { allowances: ['9/month'] } } })
+        await f.take(1)
+        const [old, at] = [cluster.leader, f.leader]
+        old.freeze(15_000)
+        let late: Caller[] = []
+        old.clock.run(() => {
+          late = [f.start(1, { at }), f.start(1, { at, mode: TAKE.check })]
+        })
+        await cluster.advance(10_000)
+        const leader = cluster.members.find((member) => member !== old && member.replica.leads)!
+        await leader.call({ op: OP.keyPlanSet, principal: 'p', request: null, name: 'q', key: 'k', plan: 'pro' })
+        await cluster.advance(5_000)
+        t.strictSame(await f.answered(...late), ['took 1', 'took 0'])
+      },
+    )
+
+t.test('new tokens for thousands of waiting takes', async (t) => {
+  const WAITING = L.usageTakesMax + 1_000
+  t.test('serve the oldest, with one command each, and the others keep waiting', async (t) => {
+    const f = await Allowances.of(1, { allowances: ['1/hour'] })
+    await f.take(1)
+    const takes = times(WAITING, () => f.start(1, { waitMs: 3 * 3_600_000 }))
+    const { replica } = f.cluster.leader
+    const submit = t.capture(replica, 'submit', replica.submit)
+    await f.adjust('grant', 100)
+    await f.cluster.advance(2_000)
+    t.strictSame(
+      [outcomesOf(takes.slice(0, 100)), outcomesOf(takes.slice(100))],
+      [{ 'took 1': 100 }, { waiting: WAITING - 100 }],
+    )
+    t.equal(submit.calls.length, 101)
+    t.match([...f.services[0]!.waiting()], [{ quota: 'q', key: 'k', takes: WAITING - 100 }])
+  })
+  for (const limits of [{}, { bandwidths: ['100000/d'] }])
+    t.test(`serve all, through a slow log${'bandwidths' in limits ? ' and their rate' : ''}`, async (t) => {
+      const f = await Allowances.of(1, { ...limits, allowances: ['1/hour'] })
+      await f.take(1)
+      const takes = times(WAITING, () => f.start(1, { waitMs: 3 * 3_600_000 }))
+      await f.adjust('grant', WAITING)
+      delayUsage(f, 0, 2 * L.usageBacklogMs)
+      await f.cluster.advance(6_000)
+      t.strictSame(outcomesOf(takes), { 'took 1': WAITING })
+    })
+})
+
+t.test('waiting takes stay within the budget of their member and of the leader', async (t) => {
+  const cluster = await startCluster(3)
+  const f = await Allowances.on(cluster)
+  await f.set({ bandwidths: ['1/h'] })
+  const [leader, follower] = [f.leader, f.follower]
+  for (const [at, takeBytesMax] of [
+    [leader, 20 * L.followerWaiterBytes],
+    [follower, 30 * L.waitingTakeBytes],
+  ] as const) {
+    const { replica, clock, telemetry, services } = cluster.members[at]!
+    const { random } = cluster
+    await cluster.until(services.quotas.close(0))
+    const quotas = createQuotas({ replica, clock, random, telemetry, takeBytesMax })
+    Object.assign(services, { quotas })
+    await quotas.load()
+  }
+  await f.take(1)
+  const waitMs = 100 * 3_600_000
+  for (const round of [1, 2]) {
+    const takes = times(40, () => f.start(1, { waitMs }))
+    t.strictSame(outcomesOf(takes), { waiting: 30, LIMIT_REACHED: 10 }, 'the follower refuses at once')
+    await cluster.advance(200)
+    t.strictSame(outcomesOf(takes), { waiting: 20, LIMIT_REACHED: 20 }, 'the leader refuses the rest')
+    t.strictSame(
+      [await f.take(1, { key: `other${round}`, waitMs: 1 }), await f.take(1, { waitMs: 1 })],
+      ['took 1', 'denied by '],
+    )
+    for (const take of takes) f.services[follower]!.detach(take)
+    await cluster.advance(200)
+    t.strictSame([...f.services[follower]!.waiting()], [])
+  }
+})
