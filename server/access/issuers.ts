@@ -7,22 +7,28 @@ import type { IssuerOptions } from './issuer-options.js'
 import { hasKeys, IssuerReadiness, type IssuerReadinessOptions, NO_KEYS_YET } from './issuer-readiness.js'
 import { KeySet } from './key-set.js'
 import { hashKey } from './keys.js'
-import { ACCESS_LIMITS } from './limits.js'
+import { ACCESS_LIMITS, type JwtCacheLimits } from './limits.js'
 import { quoteClaim, unauthenticated } from './principals.js'
+
+const LARGEST_CACHE: JwtCacheLimits = {
+  tokensMax: ACCESS_LIMITS.cachedTokensMax,
+  groupsBytesMax: ACCESS_LIMITS.cachedGroupsBytesMax,
+}
 
 export class Issuers {
   readonly #issuers: readonly Issuer[]
   /** Keyed by the hash of the JWT. */
-  readonly #verified = new LRUCache<string, VerifiedToken>({
-    max: ACCESS_LIMITS.cachedTokensMax,
-    maxSize: ACCESS_LIMITS.cachedGroupsBytesMax,
-    sizeCalculation: ({ groups }) => groups.length + 1,
-  })
+  readonly #verified: LRUCache<string, VerifiedToken>
   #readiness: IssuerReadiness | null = null
 
   /** Throws TlsFileError. */
-  static async start(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry): Promise<Issuers> {
-    const issuers = new Issuers(all, clock, telemetry)
+  static async start(
+    all: readonly IssuerOptions[],
+    clock: Clock,
+    telemetry: Telemetry,
+    cache = LARGEST_CACHE,
+  ): Promise<Issuers> {
+    const issuers = new Issuers(all, clock, telemetry, cache)
     try {
       for (const { keySet } of issuers.#issuers) await keySet.start()
     } catch (error) {
@@ -32,7 +38,12 @@ export class Issuers {
     return issuers
   }
 
-  private constructor(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry) {
+  private constructor(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry, cache: JwtCacheLimits) {
+    this.#verified = new LRUCache({
+      max: cache.tokensMax,
+      maxSize: cache.groupsBytesMax,
+      sizeCalculation: ({ groups }) => groups.length + 1,
+    })
     const report = () =>
       telemetry.gauge('jwt_issuers_failing', this.#issuers.filter(({ keySet }) => keySet.failing).length)
     this.#issuers = all.map((options) => new Issuer(options, new KeySet(options, clock, telemetry, report), clock))

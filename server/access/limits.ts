@@ -48,3 +48,9 @@ export const ACCESS_LIMITS = {
   /** Deadline of one such attempt. */
   bootstrapKeyTimeoutMs: 2_000,
 } as const
+
+/** The size of the cache of verified JWTs, which is smaller on a small heap. */
+export interface JwtCacheLimits {
+  readonly tokensMax: number
+  readonly groupsBytesMax: number
+}

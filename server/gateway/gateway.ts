@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, ListenOptions, Socket } from 'node:net'
 import { ERRORS, OK, OP, ProtocolError, type Rights } from '@leasehold/protocol'
-import { AuthContext, type Intake } from '../intake/index.js'
+import { AuthContext, CLIENT_BYTES, headerBytes, type Intake, MemoryAccount, USE } from '../intake/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 import { GatewayConnection } from './connection.js'
 import { keysToTry } from './cors.js'
@@ -51,6 +51,7 @@ export class Gateway {
   readonly #auth: AuthContext
   readonly #outcomes: Outcomes
   readonly #connections = new Map<Socket, GatewayConnection>()
+  readonly #accounts = new WeakMap<Socket, MemoryAccount>()
   readonly #rules = new Map<string, Rule>()
   #draining = false
   #probedAtMs = Number.NEGATIVE_INFINITY
@@ -79,6 +80,28 @@ export class Gateway {
     this.#server.maxHeadersCount = 0
     this.#server.maxConnections = options.connectionsMax
     this.#server.on('drop', () => intake.telemetry.connectionRejected('connections'))
+    this.#server.on('connection', (socket: Socket) => this.#countConnection(socket))
+  }
+
+  /** Closes a connection that the memory budget has no room for, like one beyond `connectionsMax`. */
+  #countConnection(socket: Socket): void {
+    const { intake, port } = this.#options
+    const bytes = CLIENT_BYTES.connection + CLIENT_BYTES.session + (port === null ? 0 : CLIENT_BYTES.tls)
+    if (!intake.memory.admits(USE.gateway, bytes)) {
+      intake.telemetry.connectionRejected('connections')
+      socket.destroy()
+      return
+    }
+    intake.memory.add(USE.gateway, bytes)
+    socket.once('close', () => intake.memory.add(USE.gateway, -bytes))
+  }
+
+  /** A check that was not decided at once keeps its headers, which may be large, until its response is sent. */
+  #countCheck(request: IncomingMessage, response: ServerResponse): void {
+    const account = this.#accounts.get(request.socket)!
+    const bytes = CLIENT_BYTES.httpRequest + headerBytes(request)
+    account.add(USE.query, bytes)
+    response.on('finish', () => account.add(USE.query, -bytes))
   }
 
   /** Resolves with the bound address. */
@@ -141,6 +164,7 @@ export class Gateway {
         intake.requestLog.count(OP.take, OK, [], 0, false)
         response.writeHead(204).end()
       }
+      if (!response.writableEnded) this.#countCheck(request, response)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       intake.requestLog.count(OP.take, ERRORS[error.code].wire, [], 0, false)
@@ -188,9 +212,12 @@ export class Gateway {
     const { intake, proxies } = this.#options
     const isTrusted = proxies.includes(socket.remoteAddress ?? '')
     const connection = new GatewayConnection(intake, this.#auth, this.#outcomes, isTrusted)
+    const account = new MemoryAccount(intake.memory)
     this.#connections.set(socket, connection)
+    this.#accounts.set(socket, account)
     socket.once('close', () => {
       this.#connections.delete(socket)
+      account.close()
       connection.close()
     })
     return connection

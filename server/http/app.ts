@@ -9,7 +9,7 @@ import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import { ERRORS } from '@leasehold/protocol'
 import { type FastifyError, fastify } from 'fastify'
 import { Authenticator, type AuthenticatorOptions } from '../access/index.js'
-import type { Intake } from '../intake/index.js'
+import { CLIENT_BYTES, type Intake, USE } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
@@ -17,6 +17,7 @@ import type { TlsClientPort } from '../tls/index.js'
 import { ConnectionLimit } from './connection/connection-limit.js'
 import { awaitingFirstByte } from './connection/first-byte.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
+import { endRequestMemory, RequestMemory } from './connection/request-memory.js'
 import { registerWebSockets, sessionRoute } from './connection/websocket.js'
 import type { App, Context, HttpInfo } from './context.js'
 import { PendingRequests } from './dispatch/pending-requests.js'
@@ -78,6 +79,8 @@ export interface HttpOptions {
   readonly originRules?: OriginRules
   /** Admission control. */
   readonly intake: Intake
+  /** The memory budget for send buffers. */
+  readonly sendBytesMax?: number
   /** Overrides of `HTTP_LIMITS`. Production only lowers the connection limits, to fit the open-file limit. */
   readonly limits?: Partial<HttpLimits>
 }
@@ -96,10 +99,10 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const limits = { ...given, slowClientsMax: Math.min(given.slowClientsMax, Math.floor(given.connectionsMax / 16)) }
   const app = createApp(limits, options)
   const context = createContext(options, limits, app)
-  const connections = new ConnectionLimit(app.server, limits, options.telemetry)
+  const connections = new ConnectionLimit(app.server, limits, options.intake.memory, options.telemetry)
   const table = new RouteTable(app)
   addBodyParsers(app)
-  await registerWebSockets(app, context)
+  await registerWebSockets(app, context, connections)
   addLifecycleHooks(app, context, connections, options)
   addErrorHandlers(app, context, table)
   const document = describeRoutes(app, context)
@@ -132,7 +135,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   return app
 }
 
-function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
+function createApp(limits: HttpLimits, { clock, random, port, intake }: HttpOptions): App {
   const prefix = Buffer.from(random.bytes(6)).toString('hex')
   let count = 0
   const http = {
@@ -144,6 +147,8 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     ...upgradeOptions,
   }
   const timeouts = { requestTimeout: limits.requestMs, keepAliveTimeout: limits.keepAliveMs }
+  const handshakesMax = () =>
+    intake.memory.admits(USE.connection, CLIENT_BYTES.tls) ? Number.POSITIVE_INFINITY : limits.connectionsOverMax
   const app = fastify({
     logger: false,
     bodyLimit: limits.bodyBytesMax,
@@ -161,7 +166,8 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     http,
     // The cast is safe: we use only what HTTP and HTTPS servers have in common.
     ...(port !== undefined && {
-      serverFactory: (listener: RequestListener) => port.createServer({ ...http, ...timeouts }, listener) as Server,
+      serverFactory: (listener: RequestListener) =>
+        port.createServer({ ...http, ...timeouts }, listener, handshakesMax) as Server,
     }),
     clientErrorHandler: awaitingFirstByte(clock, limits, handleClientError),
     frameworkErrors: (error, request, reply) => {
@@ -180,14 +186,15 @@ const isRequestId = (text: string): boolean =>
   text.length <= HTTP_LIMITS.requestIdBytesMax && /^[\x21-\x7e]+$/.test(text)
 
 function createContext(options: HttpOptions, limits: HttpLimits, app: App): Context {
-  const { replica, clock, random, telemetry, info, intake, publisher, peers, backup } = options
+  const { replica, clock, random, telemetry, info, intake, publisher, peers, backup, sendBytesMax } = options
   const url = (): string | null => info.url ?? listeningUrl(app, options.port === undefined ? 'http' : 'https')
   const leader = {
     get leaderUrl() {
       return leaderUrlOf({ replica, url })
     },
   }
-  const sessions = createSessions({ replica, intake, clock, telemetry, info: leader, publisher })
+  const budget = sendBytesMax === undefined ? {} : { sendBytesMax }
+  const sessions = createSessions({ replica, intake, clock, telemetry, info: leader, publisher, limits: budget })
   const services = { replica, intake, sessions, clock, random, telemetry, limits, url }
   return {
     ...services,
@@ -213,7 +220,9 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
   const { originRules = LOOPBACK_RULES, loadConsole } = options
   const { intake, clock } = context
   const tracker = new RequestTracker(context)
+  const memory = new RequestMemory(context, connections)
   app.decorateRequest('span')
+  app.decorateRequest('charge', null)
   app.addHook('onRequest', (request, reply, done) => {
     request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.limiter.queueMs)
     tracker.begin(request)
@@ -226,6 +235,7 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
       checkOrigin(request, originRules, context.replica.state.access.enabled)
       if (loadConsole !== undefined && isBrowserAtRoot(request)) return void redirectToConsole(request, reply)
       readRequestHeaders(request)
+      memory.begin(request)
     } catch (error) {
       done(error as Error)
       return
@@ -239,7 +249,13 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
     shedEarly(context, request)
     done()
   })
+  app.addHook('preHandler', (request, reply, done) => {
+    memory.beforeHandler(request, reply)
+    done()
+  })
+  app.addHook('onSend', (request, reply, payload, done) => done(null, memory.beforeSend(request, reply, payload)))
   app.addHook('onResponse', (request, reply, done) => {
+    endRequestMemory(request)
     tracker.end(request, reply.statusCode)
     done()
   })

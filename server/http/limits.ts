@@ -6,6 +6,8 @@ export const HTTP_LIMITS = {
   connectionsMax: 25_000,
   /** Extra connections beyond `connectionsMax` that may send one request each. */
   connectionsOverMax: 256,
+  /** Takes stop waiting at this fraction of `connectionsMax`, so that lease holders can still connect. */
+  waitingTakesShare: 0.875,
   headerBytesMax: 16_384,
   urlBytesMax: 4_096,
   acceptBytesMax: 1_024,

@@ -18,6 +18,7 @@ import {
 import type { Replica } from '../replica/index.js'
 import type { EventPage, EventQuery, SeqRange } from '../storage/index.js'
 import type { AuthContext } from './auth-context.js'
+import { CLIENT_BYTES, USE } from './client-memory.js'
 import type { Intake } from './intake.js'
 
 /**
@@ -93,6 +94,7 @@ export async function readHistoryPage(intake: Intake, auth: AuthContext, query: 
     throw new ProtocolError('CURSOR_COMPACTED', 'cursor: it is ahead of this cluster; start over without a cursor')
   if (intake.historyReads >= intake.limits.historyReadsMax)
     throw new ProtocolError('OVERLOADED', 'too many pages of history are being read; nothing was executed')
+  const free = intake.memory.reserve(USE.query, query.limit * CLIENT_BYTES.event)
   intake.historyReads++
   try {
     // The filters must not match a hidden event, or the cursor of a full page would reveal it.
@@ -103,6 +105,7 @@ export async function readHistoryPage(intake: Intake, auth: AuthContext, query: 
     const trimmedBeforeMs = isOldest ? await findTrimmedBeforeMs(intake, query) : null
     return { ...page, next, head: encodeCursor(clusterId, last), gaps, trimmedBeforeMs }
   } finally {
+    free()
     intake.historyReads--
   }
 }

@@ -14,6 +14,16 @@ export {
 } from '../quota/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
+export {
+  CLIENT_BYTES,
+  ClientMemory,
+  decodedBytes,
+  headerBytes,
+  MemoryAccount,
+  type MemoryUse,
+  USE,
+  useOf,
+} from './client-memory.js'
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
 export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './intake.js'
 export type { SearchQuery } from './lease-searches.js'

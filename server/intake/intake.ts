@@ -7,6 +7,7 @@ import { OP, type Op } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { QuotaService } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
+import { CLIENT_BYTES, ClientMemory, USE, useOf } from './client-memory.js'
 import { LeaseSearches } from './lease-searches.js'
 import { ConcurrencyLimiter } from './limiter/concurrency-limiter.js'
 import { INTAKE_LIMITS } from './limits.js'
@@ -33,6 +34,7 @@ export class Intake {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: IntakeLimits
+  readonly memory: ClientMemory
   readonly limiter = new ConcurrencyLimiter(
     () => this.clock.idleMs?.() ?? 0,
     () => this.replica.latencyMs,
@@ -49,6 +51,8 @@ export class Intake {
   inFlightBytes = 0
   waiting = 0
   historyReads = 0
+  /** How many more entries the request tables may keep for reuse. */
+  spareEntriesLeft: number
 
   constructor(options: IntakeOptions) {
     this.replica = options.replica
@@ -57,6 +61,9 @@ export class Intake {
     this.telemetry = options.telemetry
     this.#random = options.random
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
+    const { clientBytesMax, spareEntriesShare } = this.limits
+    this.memory = new ClientMemory(clientBytesMax)
+    this.spareEntriesLeft = Math.floor((clientBytesMax * spareEntriesShare) / CLIENT_BYTES.spareEntry)
     this.requestLog = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
     this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits)
@@ -85,8 +92,11 @@ export class Intake {
   check(op: Op, bytes: number, remainingMs: number): Rejection | null {
     if (this.#draining && op !== OP.cancelWait && op !== OP.cancelTake && op !== OP.draw) return 'SHUTTING_DOWN'
     if (remainingMs <= 0) return 'OVERLOADED'
-    if (this.inFlight >= this.limits.inFlightMax) return 'OVERLOADED'
-    if (this.inFlightBytes + bytes > this.limits.inFlightBytesMax) return 'OVERLOADED'
+    const { inFlightMax, inFlightBytesMax, inFlightQueriesShare, inFlightRenewalsShare } = this.limits
+    const use = useOf(op)
+    const share = use === USE.query ? inFlightQueriesShare : use === USE.renewal ? inFlightRenewalsShare : 1
+    if (this.inFlight >= share * inFlightMax) return 'OVERLOADED'
+    if (this.inFlightBytes + bytes > share * inFlightBytesMax) return 'OVERLOADED'
     return null
   }
 

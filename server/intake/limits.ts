@@ -2,11 +2,19 @@
 import { assertRules, LIMITS } from '@leasehold/protocol'
 
 export const INTAKE_LIMITS = {
+  /** The memory budget for clients (client-memory.ts). A server derives it from its heap. */
+  clientBytesMax: 2 ** 32,
+  /** Request entries that are kept for reuse may take this fraction of that budget, in addition to it. */
+  spareEntriesShare: 1 / 64,
+
   // Admitted and not yet answered. Waiting requests are counted separately.
   inFlightPerSessionMax: 4_096,
   inFlightBytesPerSessionMax: 4_194_304,
   inFlightMax: 32_768,
   inFlightBytesMax: 67_108_864,
+  /** Takes and reads stop at this fraction of both, and renewals and releases at this multiple. */
+  inFlightQueriesShare: 0.875,
+  inFlightRenewalsShare: 1.125,
 
   // Acquires and takes that wait in a queue.
   waitingPerSessionMax: 16_384,

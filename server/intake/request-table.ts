@@ -1,18 +1,20 @@
 /**
  * The outstanding requests of one dispatcher, and their totals for the dispatcher and the member. Entries are reused,
- * so a request allocates no object. Every counter that an entry increments is decremented once, however the request
- * ends.
+ * up to a limit for the member, so a request usually allocates no object. Every counter that an entry increments is
+ * decremented once, however the request ends.
  */
 import {
   CLASS,
   type Criticality,
   classOf,
   isChange,
+  OP,
   type Op,
   queryOf,
   type TakeRequest,
   type WorkClass,
 } from '@leasehold/protocol'
+import { CLIENT_BYTES, requestBytes, USE, useOf } from './client-memory.js'
 import type { Intake } from './intake.js'
 import type { PrincipalLoad } from './limiter/concurrency-limiter.js'
 import { ENTRIES_MAX } from './limits.js'
@@ -59,8 +61,13 @@ export class RequestTable {
   readonly load: PrincipalLoad
   readonly #intake: Intake
   readonly #onAbandoned: (entry: Entry) => void
-  readonly #all: Entry[] = []
-  readonly #free: Entry[] = []
+  /** By index. */
+  #all: (Entry | undefined)[] = []
+  #free: Entry[] = []
+  /** The indexes whose entries were dropped instead of kept for reuse. */
+  #vacant: number[] = []
+  /** Above the generation of every ticket that a dropped entry has had. */
+  #nextGeneration = 0
   /** Waiting requests, by their `key`. */
   readonly #queued = new Map<number | string, Entry>()
   inFlight = 0
@@ -87,7 +94,7 @@ export class RequestTable {
 
   /** Unlike `queued`, includes acquires without a request token. */
   allWaiting(): Entry[] {
-    return this.#all.filter(({ waiting }) => waiting)
+    return this.#all.filter((entry): entry is Entry => entry?.waiting === true)
   }
 
   findQueued(key: number | string): Entry | undefined {
@@ -95,7 +102,7 @@ export class RequestTable {
   }
 
   occupy(op: Op, header: Header, nowMs: number): Entry {
-    const entry = this.#free.pop() ?? this.#newEntry()
+    const entry = this.#takeEntry()
     entry.id = header.id
     entry.attempt = header.attempt
     entry.op = op
@@ -113,6 +120,7 @@ export class RequestTable {
     this.inFlightBytes += entry.bytes
     this.#intake.inFlight++
     this.#intake.inFlightBytes += entry.bytes
+    this.#intake.memory.add(useOf(op), requestBytes(entry.bytes))
     return entry
   }
 
@@ -120,6 +128,7 @@ export class RequestTable {
     if (entry.waiting) {
       this.waiting--
       this.#intake.waiting--
+      this.#intake.memory.add(USE.waitingAcquire, -waitingBytes(entry))
       if (entry.key !== null && this.#queued.get(entry.key) === entry) this.#queued.delete(entry.key)
     } else this.#leaveFlight(entry)
     if (isPaged(entry.op)) this.pages--
@@ -128,7 +137,15 @@ export class RequestTable {
     entry.key = null
     entry.take = null
     entry.generation++
-    this.#free.push(entry)
+    if (this.#intake.spareEntriesLeft > 0) {
+      this.#intake.spareEntriesLeft--
+      this.#free.push(entry)
+    } else {
+      this.#all[entry.index] = undefined
+      this.#vacant.push(entry.index)
+      this.#nextGeneration = Math.max(this.#nextGeneration, entry.generation)
+    }
+    if (this.#vacant.length > 0 && this.inFlight + this.waiting === 0) this.#dropEntries()
   }
 
   /** Marks a request as waiting. An earlier attempt of the same request is dropped without a reply. */
@@ -138,6 +155,7 @@ export class RequestTable {
     entry.waiting = true
     this.waiting++
     this.#intake.waiting++
+    this.#intake.memory.add(USE.waitingAcquire, waitingBytes(entry))
     if (entry.key === null) return
     this.dequeue(entry.key)
     this.#queued.set(entry.key, entry)
@@ -150,7 +168,8 @@ export class RequestTable {
 
   /** Frees all entries. */
   close(): void {
-    for (const entry of this.#all) if (entry.op !== 0) this.abandon(entry)
+    for (const entry of this.#all) if (entry !== undefined && entry.op !== 0) this.abandon(entry)
+    this.#dropEntries()
     this.#intake.limiter.unregister(this.load)
   }
 
@@ -160,10 +179,24 @@ export class RequestTable {
     this.release(entry)
   }
 
-  #newEntry(): Entry {
+  /** Every entry must be free. */
+  #dropEntries(): void {
+    for (const { generation } of this.#free) this.#nextGeneration = Math.max(this.#nextGeneration, generation)
+    this.#intake.spareEntriesLeft += this.#free.length
+    this.#all = []
+    this.#free = []
+    this.#vacant = []
+  }
+
+  #takeEntry(): Entry {
+    const spare = this.#free.pop()
+    if (spare !== undefined) {
+      this.#intake.spareEntriesLeft++
+      return spare
+    }
     const entry: Entry = {
-      index: this.#all.length,
-      generation: 0,
+      index: this.#vacant.pop() ?? this.#all.length,
+      generation: this.#nextGeneration,
       id: 0,
       attempt: 0,
       op: 0,
@@ -177,7 +210,7 @@ export class RequestTable {
       key: null,
       take: null,
     }
-    this.#all.push(entry)
+    this.#all[entry.index] = entry
     return entry
   }
 
@@ -188,8 +221,12 @@ export class RequestTable {
     this.inFlightBytes -= entry.bytes
     this.#intake.inFlight--
     this.#intake.inFlightBytes -= entry.bytes
+    this.#intake.memory.add(useOf(entry.op as Op), -requestBytes(entry.bytes))
   }
 }
+
+/** A waiting take is in the quota service's budget instead. */
+const waitingBytes = ({ op }: Entry): number => (op === OP.take ? 0 : CLIENT_BYTES.waitingAcquire)
 
 export const ticketOf = (entry: Entry): number => entry.generation * ENTRIES_MAX + entry.index
 

@@ -7,6 +7,7 @@ import {
   type KeyFile,
   readBootstrapKey,
 } from '../access/index.js'
+import type { JwtCacheLimits } from '../access/limits.js'
 import type { ActivityWindow, MemberActivity } from '../http/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
 import { type Address, isLoopback, type PeerListener } from '../peers/index.js'
@@ -51,6 +52,7 @@ async function mayHaveState({ dataPath, peering }: StateSources): Promise<boolea
 /** Throws TlsFileError. */
 export async function loadAuthConfig(
   options: AuthOptions & StateSources,
+  jwtCache: JwtCacheLimits,
   telemetry: Telemetry,
   onClose: OnClose,
 ): Promise<AuthConfig> {
@@ -58,7 +60,7 @@ export async function loadAuthConfig(
     options.keyFile === undefined ? null : await readBootstrapKey(options.keyFile, await mayHaveState(options))
   const issuers =
     options.issuers &&
-    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry))
+    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry, jwtCache))
   onClose(async () => issuers?.close())
   return { auth: { issuers, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }

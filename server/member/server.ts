@@ -24,7 +24,7 @@ import {
   tlsSockets,
 } from '../peers/index.js'
 import type { Random } from '../ports/index.js'
-import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
+import { ReplicaLifecycle } from '../replica/index.js'
 import { createServices } from '../services/index.js'
 import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
 import { TlsClientPort } from '../tls/index.js'
@@ -39,6 +39,7 @@ import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
 import type { EtcdSettings } from './etcd-engine.js'
 import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
+import { connectionsOverMax, type HeapBudgets, heapBudgets, jwtCacheLimits } from './heap-budgets.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
@@ -126,9 +127,10 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 /** Opens each component and registers its cleanup. */
 async function openComponents(config: ServerConfig, onClose: OnClose): Promise<Omit<RunningServer, 'close'>> {
   const { memberId, telemetry, fatal, auditAgeMs, auditBytes, holdFormat } = config
+  const budgets = heapBudgets(oldGenerationBytes())
   // Before the directory is touched: a port in use should not leave a new directory behind.
-  const { port, sockets, gateway, limits } = await loadPorts(config, onClose)
-  const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, telemetry, onClose)
+  const { port, sockets, gateway, limits } = await loadPorts(config, budgets, onClose)
+  const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, jwtCacheLimits(budgets), telemetry, onClose)
   const responder = new StartupResponder(config.address, port)
   const openResponder = () => responder.open().catch(cannotListen(responder.address, '--listen'))
   await openResponder()
@@ -174,14 +176,20 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     ...(auditAgeMs !== undefined && { auditAgeMs }),
     ...(auditBytes !== undefined && { auditBytes }),
     ...(holdFormat !== undefined && { holdFormat }),
-    stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
+    stateBytesMax: config.stateBytesMax ?? budgets.state,
     ...(config.usageBytesMax !== undefined && { usageBytesMax: config.usageBytesMax }),
     ...shared,
   })
   onClose(() => replica.close())
   onClose(async () => engine.close())
   const peers = engine.peerPort(replica)
-  const services = createServices({ replica, disk, quotaKeysMax: config.quotaKeysMax, ...shared })
+  const services = createServices({
+    replica,
+    disk,
+    quotaKeysMax: config.quotaKeysMax,
+    intakeLimits: { clientBytesMax: budgets.clients },
+    ...shared,
+  })
   onClose(() => services.close())
   const { intake, publisher } = services
   const http = await createHttp({
@@ -195,6 +203,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     ...(config.console !== false && { loadConsole: loadConsoleAssets }),
     ...(port !== null && { port }),
     limits,
+    sendBytesMax: budgets.sendBuffers,
     backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),
     ...(peers !== null && { peers }),
     ...(peerListener !== null && { askPeers: activityAsker(peerListener, replica) }),
@@ -228,7 +237,7 @@ const httpInfo = ({ version, displayName, advertise }: ServerConfig): HttpInfo =
 })
 
 /** Loads the credentials of all ports, and divides the connection limit between clients and gateways. */
-async function loadPorts(config: ServerConfig, onClose: OnClose) {
+async function loadPorts(config: ServerConfig, budgets: HeapBudgets, onClose: OnClose) {
   const { clients, members, gateways } = await loadCredentials(config, onClose)
   const limits = connectionLimits(openFilesMax())
   const gateway = config.gateway && (await loadGatewayPort(config.gateway, gateways, limits.connectionsMax))
@@ -236,7 +245,10 @@ async function loadPorts(config: ServerConfig, onClose: OnClose) {
     port: clients && new TlsClientPort(clients, realClock),
     sockets: members && tlsSockets(members, realClock, config.peerTls?.wildcard),
     gateway,
-    limits: { ...limits, connectionsMax: limits.connectionsMax - (gateway?.connectionsMax ?? 0) },
+    limits: {
+      connectionsMax: limits.connectionsMax - (gateway?.connectionsMax ?? 0),
+      connectionsOverMax: Math.min(limits.connectionsOverMax, connectionsOverMax(budgets)),
+    },
   }
 }
 

@@ -40,7 +40,7 @@ export function tlsSockets(credentials: Credentials, clock: Clock, wildcard?: st
       const server = createServer({ noDelay: true, ...tls, ...credentials.context }, (socket) => {
         if (certificates.register(socket) !== null) accept(socket)
       })
-      const handshakes = new PendingHandshakes(server, pendingConnectionsMax)
+      const handshakes = new PendingHandshakes(server, () => pendingConnectionsMax)
       server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
         const raw = handshakes.rawSocket(socket)
         const plain = error.code !== undefined && PLAINTEXT_ERRORS.has(error.code)

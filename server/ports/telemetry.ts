@@ -10,6 +10,8 @@ export type GaugeName =
   | 'leases'
   | 'waiters'
   | 'heap_limit_bytes'
+  | 'client_bytes'
+  | 'client_budget_bytes'
   | 'state_bytes'
   | 'state_budget_bytes'
   | 'idempotency_records'

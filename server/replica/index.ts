@@ -24,7 +24,6 @@ export {
 } from './membership/cluster-change.js'
 export type { MembershipChange } from './membership/plan-change.js'
 export type { ReplicaOptions } from './options.js'
-export { defaultBudgetBytes } from './propose/state-budget.js'
 export type { MemberStatus, Recipient, Replica, Subscriber } from './replica.js'
 export { createReplica, ReplicaLifecycle } from './replica-lifecycle.js'
 export type { AppliedState } from './state-machine.js'

@@ -1,5 +1,6 @@
 export type { SessionLimits } from './limits.js'
 export { type PingedSocket, Pinger } from './pinger.js'
+export { SEND_BUFFERS, type SlowReader } from './send-buffers.js'
 export { createSessions, Sessions, type SessionsOptions } from './sessions.js'
 export type { Socket, SocketHandle } from './socket.js'
 export type { Watch, WatchSink } from './watch-feed.js'

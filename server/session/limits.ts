@@ -27,6 +27,8 @@ export const SESSION_LIMITS = {
   stuckMs: 30_000,
   /** A session whose send buffer exceeds this is dropped immediately. */
   outBytesMax: 33_554_432,
+  /** The memory budget for all send buffers (send-buffers.ts). A server derives it from its heap. */
+  sendBytesMax: 2 ** 32,
   repliesPerFrameMax: 4_096,
   watchesPerSessionMax: 64,
   watchesMax: 10_000,

@@ -18,9 +18,19 @@ import {
   type Welcome,
   type WireReply,
 } from '@leasehold/protocol'
-import { type AuthContext, type Authenticate, type ReplySink, RequestDispatcher } from '../intake/index.js'
+import {
+  type AuthContext,
+  type Authenticate,
+  CLIENT_BYTES,
+  decodedBytes,
+  MemoryAccount,
+  type ReplySink,
+  RequestDispatcher,
+  USE,
+} from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { type PausedSessions, RejectionBatcher } from './rejection-batcher.js'
+import type { SendBuffers, SlowReader } from './send-buffers.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
 import { isWatchOp, SessionWatches, type WatchContext } from './watches.js'
 
@@ -29,25 +39,29 @@ interface SessionContext extends WatchContext {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly pausedSessions: PausedSessions
+  readonly sendBuffers: SendBuffers
   readonly reader: RequestReader
   welcome(): Welcome
   register(session: Session, hello: Hello, auth: AuthContext): void
   unregister(session: Session): void
 }
 
-export class Session implements SocketHandle, ReplySink {
+export class Session implements SocketHandle, ReplySink, SlowReader {
   readonly #context: SessionContext
   readonly #socket: Socket
   readonly #watches: SessionWatches
   readonly #rejectionBatcher: RejectionBatcher
   readonly #authenticate: Authenticate
+  readonly #memory: MemoryAccount
   #dispatcher: RequestDispatcher | null = null
   /** Replies since the last flush. */
   #replies: WireReply[] = []
   /** Frames received while authentication is pending; otherwise null. Reading is paused then, so there are few. */
   #earlyFrames: Uint8Array[] | null = null
+  /** Queued bytes of frames that other sessions share, which take no further memory. */
+  #sharedBytes = 0
   #paused = false
-  /** Since when the session has been congested; 0 if it is not. */
+  /** Since when the send buffer has been above `pauseBytes`; 0 if it is not. */
   #congestedSinceMs = 0
   #closed = false
   readonly openedMs: number
@@ -64,6 +78,8 @@ export class Session implements SocketHandle, ReplySink {
     this.#context = context
     this.#socket = socket
     this.openedMs = openedMs
+    this.#memory = new MemoryAccount(context.intake.memory)
+    this.#memory.add(USE.connection, CLIENT_BYTES.session)
     this.#watches = new SessionWatches(context, this)
     this.#rejectionBatcher = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
   }
@@ -99,7 +115,7 @@ export class Session implements SocketHandle, ReplySink {
 
   /** Call periodically. Drops a client that has not read for a long time, even if its connection is still open. */
   tick(nowMs: number): void {
-    if (!this.congested) this.#congestedSinceMs = 0
+    if (this.#socket.bufferedBytes <= this.#context.limits.pauseBytes) this.#congestedSinceMs = 0
     else if (this.#congestedSinceMs === 0) this.#congestedSinceMs = nowMs
     else if (nowMs - this.#congestedSinceMs >= this.#context.limits.stuckMs) this.#drop(this.#socket.bufferedBytes)
     this.drained()
@@ -167,7 +183,13 @@ export class Session implements SocketHandle, ReplySink {
   /** Sends frames that are shared with other sessions. `onSent` is called once the last one has been written. */
   publish(frames: readonly Uint8Array[], onSent: () => void): void {
     if (this.#closed) return
-    for (const [i, frame] of frames.entries()) this.#socket.send(frame, i === frames.length - 1 ? onSent : undefined)
+    const bytes = frames.reduce((sum, { byteLength }) => sum + byteLength, 0)
+    const sent = (): void => {
+      this.#sharedBytes -= bytes
+      onSent()
+    }
+    this.#sharedBytes += bytes
+    for (const [i, frame] of frames.entries()) this.#socket.send(frame, i === frames.length - 1 ? sent : undefined)
   }
 
   /** A number that spreads sessions' periodic work over time. It stays the same across reconnects. */
@@ -177,7 +199,7 @@ export class Session implements SocketHandle, ReplySink {
 
   /** True if the send buffer is too full for more pushes. */
   get congested(): boolean {
-    return this.#socket.bufferedBytes > this.#context.limits.pauseBytes
+    return this.#socket.bufferedBytes > this.#context.limits.pauseBytes || this.#context.sendBuffers.isCongested(this)
   }
 
   /** Splits in halves until each frame is within the size limit. A single reply is sent whatever its size. */
@@ -198,8 +220,13 @@ export class Session implements SocketHandle, ReplySink {
     }
     this.#earlyFrames = []
     this.#socket.pause()
+    const credentialBytes = decodedBytes(hello.credential?.length ?? 0)
+    this.#memory.add(USE.connection, credentialBytes)
     result
-      .finally(() => this.#socket.resume())
+      .finally(() => {
+        this.#memory.add(USE.connection, -credentialBytes)
+        this.#socket.resume()
+      })
       .then((auth) => this.#welcome(hello, auth))
       .catch((error) => this.#fail(error))
   }
@@ -208,6 +235,7 @@ export class Session implements SocketHandle, ReplySink {
     if (this.#closed) return
     this.hello = { ...hello, credential: null }
     this.auth = auth
+    this.#memory.add(USE.connection, 4 * hello.clientName.length + (auth.authentication?.groups?.length ?? 0))
     const sender = { principal: auth.principal, scope: `s:${hello.sessionId}` }
     this.#dispatcher = new RequestDispatcher(this.#context.intake, sender, this, { auth, revision: this.revision })
     this.#context.register(this, hello, auth)
@@ -246,7 +274,9 @@ export class Session implements SocketHandle, ReplySink {
       this.#drop(buffered)
       return
     }
-    const congested = buffered > this.#context.limits.pauseBytes
+    if (!this.#closed)
+      this.#context.sendBuffers.update(this, buffered - this.#sharedBytes, this.#socket.bufferedMessages ?? 0)
+    const { congested } = this
     if (!congested) this.#watches.wake()
     const full = congested || this.#rejectionBatcher.paused || (this.#dispatcher?.full ?? false)
     if (full === this.#paused) return
@@ -258,6 +288,10 @@ export class Session implements SocketHandle, ReplySink {
   #drop(bufferedBytes: number): void {
     this.#context.telemetry.connectionRejected('slow')
     this.#context.telemetry.log('warn', 'session.slow', { client: this.hello?.clientName, bufferedBytes })
+    this.disconnect()
+  }
+
+  disconnect(): void {
     this.closed()
     this.#socket.drop()
   }
@@ -279,6 +313,8 @@ export class Session implements SocketHandle, ReplySink {
     this.#watches.close()
     this.#dispatcher?.close()
     this.#replies = []
+    this.#memory.close()
+    this.#context.sendBuffers.remove(this)
     this.#context.unregister(this)
   }
 }

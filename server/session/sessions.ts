@@ -3,13 +3,14 @@
  * that all sessions share. Ending one session never affects another.
  */
 import { type Hello, LIMITS, type Push, REVISION, RequestReader, type Welcome } from '@leasehold/protocol'
-import { AuthContext, type Authenticate, type Intake } from '../intake/index.js'
+import { AuthContext, type Authenticate, CLIENT_BYTES, type Intake, USE } from '../intake/index.js'
 import { type Clock, SlowClients, type Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica, Revocation } from '../replica/index.js'
 import { GoAwayNotifier } from './go-away-notifier.js'
 import { SESSION_LIMITS, type SessionLimits } from './limits.js'
 import { PausedSessions } from './rejection-batcher.js'
+import { SendBuffers } from './send-buffers.js'
 import { Session } from './session.js'
 import { CLOSE, type Socket } from './socket.js'
 import { WatchFeed } from './watch-feed.js'
@@ -35,6 +36,7 @@ export class Sessions {
   readonly limits: SessionLimits
   readonly feed: WatchFeed
   readonly pausedSessions: PausedSessions
+  readonly sendBuffers: SendBuffers
   /** Shared by all sessions: each frame is read to its end before the next. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
@@ -58,6 +60,7 @@ export class Sessions {
     this.pausedSessions = new PausedSessions(this.clock)
     this.telemetry = options.telemetry
     this.limits = { ...SESSION_LIMITS, ...options.limits }
+    this.sendBuffers = new SendBuffers(this.limits.sendBytesMax, this.telemetry)
     this.#publisher = options.publisher ?? null
     this.#info = options.info
     this.feed = new WatchFeed(options.replica, options.telemetry, this.limits)
@@ -112,14 +115,17 @@ export class Sessions {
     authenticate: Authenticate = (_, name) => new AuthContext(this.replica, name),
     revision = REVISION,
   ): Session {
+    const { memory } = this.intake
+    const hasRoom = memory.admits(USE.connection, CLIENT_BYTES.session)
     const session = new Session(this, socket, this.clock.monotonicMs(), authenticate, revision)
     this.#open.add(session)
     if (this.#closed || this.intake.draining)
       session.reject('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
     else if (this.replica.unreadyCause === 'removed') rejectAsRemoved(session)
-    else if (this.#open.size > this.limits.sessionsMax) {
+    else if (!hasRoom || this.#open.size > this.limits.sessionsMax) {
       this.telemetry.connectionRejected('sessions')
-      session.reject('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
+      const detail = hasRoom ? `at most ${this.limits.sessionsMax} sessions` : memory.rejectionDetail(USE.connection)
+      session.reject('LIMIT_REACHED', detail, CLOSE.tryAgainLater)
     }
     this.#updateGauge()
     return session

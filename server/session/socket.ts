@@ -14,6 +14,8 @@ export interface Socket {
   drop(): void
   /** Bytes queued and not yet written. */
   readonly bufferedBytes: number
+  /** Messages queued and not yet written, if each takes memory besides its bytes. */
+  readonly bufferedMessages?: number
   /** Stops reading. A message or two may still arrive. */
   pause(): void
   resume(): void

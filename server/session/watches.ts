@@ -22,7 +22,15 @@ import {
   WATCH_OPS,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { type AuthContext, authorizeOp, catchUpTo, type Intake, type ReplySink } from '../intake/index.js'
+import {
+  type AuthContext,
+  authorizeOp,
+  CLIENT_BYTES,
+  catchUpTo,
+  type Intake,
+  type ReplySink,
+  USE,
+} from '../intake/index.js'
 import type { PoolReader, Publisher } from '../publish/index.js'
 import type { SessionLimits } from './limits.js'
 import { CLOSE } from './socket.js'
@@ -70,6 +78,8 @@ export class SessionWatches {
   readonly #open = new Map<number, OpenWatch>()
   /** By watch id. */
   readonly #pending = new Map<number, PendingWatch>()
+  /** How many watches are counted in the memory budget. */
+  #counted = 0
 
   constructor(context: WatchContext, session: WatchOwner) {
     this.#context = context
@@ -91,6 +101,7 @@ export class SessionWatches {
     } catch (error) {
       this.#reject(op, id, attempt, error)
     }
+    this.#countMemory()
   }
 
   /** Call when the socket accepts data again. */
@@ -112,6 +123,7 @@ export class SessionWatches {
     for (const watch of this.#open.values()) watch.close()
     this.#open.clear()
     for (const id of [...this.#pending.keys()]) this.#unwatch(id)
+    this.#countMemory()
   }
 
   #watchHistory(id: number, attempt: number, query: WatchQuery): void {
@@ -164,6 +176,7 @@ export class SessionWatches {
     } catch (error) {
       this.#reject(op, id, attempt, error)
     }
+    this.#countMemory()
     this.#session.flush()
   }
 
@@ -190,6 +203,14 @@ export class SessionWatches {
     const { watchesPerSessionMax } = this.#context.limits
     if (this.#open.size + this.#pending.size >= watchesPerSessionMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesPerSessionMax} watches on a session`)
+    this.#countMemory()
+    this.#context.intake.memory.check(USE.watch, CLIENT_BYTES.watch)
+  }
+
+  #countMemory(): void {
+    const count = this.#open.size + this.#pending.size
+    this.#context.intake.memory.add(USE.watch, (count - this.#counted) * CLIENT_BYTES.watch)
+    this.#counted = count
   }
 
   #unwatch(id: number): void {
@@ -245,6 +266,7 @@ export class SessionWatches {
 
   #sendEnd(id: number, code: ErrorCode, detail: string): void {
     this.#open.delete(id)
+    this.#countMemory()
     this.#session.push([['watchEnd', id, ERRORS[code].wire, detail]])
   }
 }

@@ -8,14 +8,14 @@ export class PendingHandshakes {
   /** Raw sockets by remote address and port, because a TLS socket does not expose the socket that it wraps. */
   readonly #sockets = new Map<string, Socket>()
 
-  constructor(server: Server, max: number) {
+  constructor(server: Server, max: () => number) {
     server.prependListener('connection', (socket: Socket) => {
       const name = remoteKey(socket)
       this.#sockets.set(name, socket)
       socket.once('close', () => {
         if (this.#sockets.get(name) === socket) this.#sockets.delete(name)
       })
-      if (this.#sockets.size > max) this.#sockets.values().next().value!.destroy()
+      if (this.#sockets.size > max()) this.#sockets.values().next().value!.destroy()
     })
     server.on('secureConnection', (socket: TLSSocket) => void this.#sockets.delete(remoteKey(socket)))
   }

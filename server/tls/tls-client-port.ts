@@ -65,14 +65,14 @@ export class TlsClientPort {
       credentials.authorities === null ? null : new PeerCertificates(credentials, clock, longestHandshakeMs)
   }
 
-  /** Like `https.createServer`, with this port's TLS settings. */
-  createServer(options: ServerOptions, listener: RequestListener): Server {
+  /** Like `https.createServer`, with this port's TLS settings. `handshakesMax` lowers the limit while memory is short. */
+  createServer(options: ServerOptions, listener: RequestListener, handshakesMax = () => HANDSHAKES_MAX): Server {
     const requestCert = this.#peerCertificates !== null
     // Health checks need no certificate, so the requirement is enforced per request.
     const tls = { requestCert, rejectUnauthorized: false, handshakeTimeout: this.#limits.handshakeMs }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
     installQueue(server, new HandshakeQueue(this.#clock))
-    const handshakes = new PendingHandshakes(server, HANDSHAKES_MAX)
+    const handshakes = new PendingHandshakes(server, () => Math.min(HANDSHAKES_MAX, handshakesMax()))
     // Node's version ignores connections that are still in the handshake, and a silent one would delay shutdown.
     const closeAll = server.closeAllConnections.bind(server)
     server.closeAllConnections = () => {

@@ -59,7 +59,10 @@ const CAPACITY = [
 ]
 
 const CONCURRENCY = [
-  ['requests per member', `${count(INTAKE.inFlightMax)} or ${bytes(INTAKE.inFlightBytesMax)}`],
+  [
+    'requests per member (7/8 for takes and reads; 9/8 for renewals and releases)',
+    `${count(INTAKE.inFlightMax)} or ${bytes(INTAKE.inFlightBytesMax)}`,
+  ],
   [
     'requests per session (reading pauses instead)',
     `${count(INTAKE.inFlightPerSessionMax)} or ${bytes(INTAKE.inFlightBytesPerSessionMax)}`,

@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { ERRORS } from '@leasehold/protocol'
 import { pino } from 'pino'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
+import { budgetTable } from './budgets.js'
 import { commandRegions, settingRegions } from './commands.js'
 import { fillRegions, type Regions, table, wrap } from './markdown.js'
 import { maximumRegions } from './maximums.js'
@@ -72,6 +73,7 @@ export async function generatePages(): Promise<Page[]> {
     'errors.md': errorRegions(),
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
+    '../operations/deploy.md': { budgets: budgetTable() },
   }
   const reference = Object.entries(pages).map(([file, regions]) => {
     const path = referencePath(file)

@@ -12,6 +12,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['deploy/kubernetes'],
   install: ['install/', 'repo/'],
   bench: ['bench/'],
+  memory: ['member/heap-budgets'],
   mutants: ['mutants/'],
   timing: [''],
 }

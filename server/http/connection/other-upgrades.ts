@@ -5,6 +5,8 @@
  */
 import type { IncomingMessage, Server } from 'node:http'
 import type { Socket } from 'node:net'
+import { CLIENT_BYTES, headerBytes, USE } from '../../intake/index.js'
+import type { ConnectionLimit } from './connection-limit.js'
 import { readyEventOf } from './ready-event.js'
 import type { UpgradeQueue } from './upgrade-queue.js'
 
@@ -21,15 +23,22 @@ export function isWebSocket(request: IncomingMessage): boolean {
 }
 
 /** Wraps the existing `upgrade` listeners with the filter and the queue. Call it after the WebSocket plugin loads. */
-export function interceptUpgrades(server: Server, queue: UpgradeQueue): void {
+export function interceptUpgrades(server: Server, queue: UpgradeQueue, connections: ConnectionLimit): void {
   const listeners = server.listeners('upgrade') as UpgradeListener[]
   server.removeAllListeners('upgrade')
   server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
-    if (!isWebSocket(request)) reinjectAsPlainRequest(server, request, socket, head)
-    else
-      queue.enqueue(request, socket, () => {
-        for (const listener of listeners) listener.call(server, request, socket, head)
-      })
+    if (!isWebSocket(request)) {
+      reinjectAsPlainRequest(server, request, socket, head)
+      return
+    }
+    // A queued upgrade counts as the session that it will become, so that further connections are rejected in time.
+    const account = connections.accountOf(socket)
+    const bytes = Math.max(CLIENT_BYTES.session, headerBytes(request))
+    account?.add(USE.connection, bytes)
+    queue.enqueue(request, socket, () => {
+      account?.add(USE.connection, -bytes)
+      for (const listener of listeners) listener.call(server, request, socket, head)
+    })
   })
 }
 

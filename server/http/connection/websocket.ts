@@ -2,6 +2,7 @@
  * Adapts WebSocket connections to the session module's `Socket`: binary messages, pings, and backpressure in both
  * directions. Frames are opaque here.
  */
+import type { ServerResponse } from 'node:http'
 import type { Writable } from 'node:stream'
 import websocket from '@fastify/websocket'
 import { LIMITS, negotiateRevision, ProtocolError, REVISION_HEADER } from '@leasehold/protocol'
@@ -11,30 +12,34 @@ import { Pinger, type Socket } from '../../session/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { callerOf } from '../request/authenticate.js'
+import type { ConnectionLimit } from './connection-limit.js'
 import { interceptUpgrades } from './other-upgrades.js'
+import { endRequestMemory } from './request-memory.js'
 import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from './small-message.js'
 import { UpgradeQueue } from './upgrade-queue.js'
 
 /** Call before adding other hooks. Otherwise the connection stays open when one of them rejects a handshake. */
-export async function registerWebSockets(app: App, context: Context): Promise<void> {
+export async function registerWebSockets(app: App, context: Context, connections: ConnectionLimit): Promise<void> {
   await app.register(websocket, {
     options: { maxPayload: LIMITS.frameBytesMax, perMessageDeflate: false, skipUTF8Validation: true },
-    errorHandler: (error, socket) => {
-      context.telemetry.log('debug', 'session.socket', { error: error.message })
-      socket.terminate()
-    },
+    errorHandler: (error, socket) => onSocketError(context, socket, error),
     preClose: (done) => done(),
   })
   const queue = new UpgradeQueue(context.clock, context.telemetry, context.limits)
-  interceptUpgrades(app.server, queue)
+  interceptUpgrades(app.server, queue, connections)
   app.addHook('preClose', async () => queue.close())
 }
+
+/** The HTTP responses of upgrade requests, which the plugin does not pass to the WebSocket handler. */
+const unusedResponses = new WeakMap<FastifyRequest, ServerResponse>()
 
 export function sessionRoute(app: App, context: Context): void {
   const pinger = new Pinger(context.clock, context.limits)
   app.addHook('preClose', () => pinger.close(context.limits.graceMs))
-  app.addHook('onRequest', async (request) => {
-    if (request.ws) checkHandshake(request)
+  app.addHook('onRequest', async (request, reply) => {
+    if (!request.ws) return
+    checkHandshake(request)
+    unusedResponses.set(request, reply.raw)
   })
   app.route({
     method: 'GET',
@@ -63,7 +68,21 @@ function checkHandshake(request: FastifyRequest): void {
     throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Key: must be 16 bytes in base64')
 }
 
+function onSocketError({ telemetry }: Context, socket: WebSocket, { message }: Error): void {
+  telemetry.log('debug', 'session.socket', { error: message })
+  socket.terminate()
+}
+
+/** The plugin's error listener and the unused response would keep the upgrade request for as long as the session. */
+function releaseRequest(socket: WebSocket, request: FastifyRequest): void {
+  unusedResponses.get(request)?.detachSocket(request.raw.socket)
+  socket.removeAllListeners('error')
+  endRequestMemory(request)
+}
+
 function attach(context: Context, socket: WebSocket, request: FastifyRequest, pinger: Pinger): void {
+  releaseRequest(socket, request)
+  socket.on('error', (error) => onSocketError(context, socket, error))
   const caller = callerOf(context, request)
   socket.binaryType = 'nodebuffer'
   const handle = context.sessions.accept(
@@ -85,13 +104,19 @@ function attach(context: Context, socket: WebSocket, request: FastifyRequest, pi
 
 /** `stream` is the connection under `socket`. Without compression `ws` queues nothing, so both may write to it. */
 function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => void): Socket {
+  let messages = 0
+  const written = (): void => {
+    messages--
+    drained()
+  }
   return {
     send: (bytes, onSent) => {
       const done = (error?: Error | null): void => {
         if (!error) onSent?.()
-        drained()
+        written()
       }
-      const callback = onSent === undefined ? drained : done
+      const callback = onSent === undefined ? written : done
+      messages++
       if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
         stream.write(smallMessage(bytes, stream.writableLength > 0), callback)
       else socket.send(bytes, { binary: true, compress: false }, callback)
@@ -100,6 +125,9 @@ function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => voi
     drop: () => socket.terminate(),
     get bufferedBytes() {
       return socket.bufferedAmount
+    },
+    get bufferedMessages() {
+      return messages
     },
     pause: () => socket.pause(),
     resume: () => socket.resume(),

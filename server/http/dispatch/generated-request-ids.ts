@@ -6,7 +6,7 @@
  * grant that raced the cancel could no longer be found and released.
  */
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
-import { type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
+import { CLIENT_BYTES, type Intake, type ReplySink, RequestDispatcher, USE } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
 
@@ -16,6 +16,12 @@ const RETRY_QUEUE_MAX = 65_536
 const RETRIES_PER_TICK_MAX = 256
 /** The cluster rejects a request older than this as STALE, so it no longer needs a cancel. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
+
+interface CancelAttempt {
+  readonly principal: string
+  readonly token: RequestToken
+  readonly forgetMs: number
+}
 
 export class GeneratedRequestIds {
   readonly #intake: Intake
@@ -53,7 +59,7 @@ export class GeneratedRequestIds {
 
   /** Cancels an abandoned request: removes it from the lease's queue, or releases a grant that raced the cancel. */
   cancel(principal: string, token: RequestToken): void {
-    this.#send(new CancelAttempt(this, principal, token, this.#intake.clock.monotonicMs() + FORGET_MS))
+    this.#send({ principal, token, forgetMs: this.#intake.clock.monotonicMs() + FORGET_MS })
   }
 
   /** Retries failed cancels. Called about once a second. */
@@ -62,50 +68,42 @@ export class GeneratedRequestIds {
     let left = RETRIES_PER_TICK_MAX
     for (const cancel of [...this.#retryQueue]) {
       if (left-- === 0) return
-      this.#retryQueue.delete(cancel)
+      this.#unqueue(cancel)
       if (cancel.forgetMs <= nowMs) this.complete(cancel.principal, cancel.token)
       else this.#send(cancel)
     }
   }
 
   /** Queues a failed cancel for a later `tick`. */
-  scheduleRetry(cancel: CancelAttempt): void {
+  #scheduleRetry(cancel: CancelAttempt): void {
     const [oldest] = this.#retryQueue
     if (oldest !== undefined && this.#retryQueue.size >= RETRY_QUEUE_MAX) {
-      this.#retryQueue.delete(oldest)
+      this.#unqueue(oldest)
       this.complete(oldest.principal, oldest.token)
     }
     this.#retryQueue.add(cancel)
+    this.#intake.memory.add(USE.waitingAcquire, CLIENT_BYTES.waitingAcquire)
+  }
+
+  #unqueue(cancel: CancelAttempt): void {
+    if (this.#retryQueue.delete(cancel)) this.#intake.memory.add(USE.waitingAcquire, -CLIENT_BYTES.waitingAcquire)
   }
 
   #send(cancel: CancelAttempt): void {
     const { principal } = cancel
     const { scope, key } = cancel.token
-    const dispatcher = new RequestDispatcher(this.#intake, { principal, scope }, cancel, { quiet: true })
+    const sink: ReplySink = {
+      answer: (_id, _attempt, code) => {
+        dispatcher.close()
+        if (code === OK) this.complete(principal, cancel.token)
+        else this.#scheduleRetry(cancel)
+      },
+      flush() {},
+    }
+    const dispatcher = new RequestDispatcher(this.#intake, { principal, scope }, sink, { quiet: true })
     dispatcher.beginFrame()
     const header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: this.#deadlineMs }
     dispatcher.submit({ op: OP.cancelWait, principal, scope, key }, header)
     dispatcher.endFrame()
   }
-}
-
-class CancelAttempt implements ReplySink {
-  readonly #ids: GeneratedRequestIds
-  readonly principal: string
-  readonly token: RequestToken
-  readonly forgetMs: number
-
-  constructor(ids: GeneratedRequestIds, principal: string, token: RequestToken, forgetMs: number) {
-    this.#ids = ids
-    this.principal = principal
-    this.token = token
-    this.forgetMs = forgetMs
-  }
-
-  answer(_id: number, _attempt: number, code: number): void {
-    if (code === OK) this.#ids.complete(this.principal, this.token)
-    else this.#ids.scheduleRetry(this)
-  }
-
-  flush(): void {}
 }

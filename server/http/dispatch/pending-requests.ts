@@ -50,8 +50,8 @@ export class PendingRequests {
   constructor(intake: Intake, random: Random, limits: HttpLimits) {
     this.#intake = intake
     this.#limits = limits
-    this.polls = new Polls(intake.clock, limits)
-    this.takePolls = new TakePolls(intake.clock, limits, (take, requester) => this.submit(take, requester))
+    this.polls = new Polls(intake, limits)
+    this.takePolls = new TakePolls(intake, limits, (take, requester) => this.submit(take, requester))
     this.#generatedIds = new GeneratedRequestIds(intake, random, limits.deadlineMs)
     this.#stopTimer = intake.clock.every(1_000, () => this.#tick())
   }

@@ -6,6 +6,7 @@
  * replays the place in the queue or the outcome. A result that arrives between polls can therefore be dropped.
  */
 import { type Acquire, ERRORS, type ErrorCode, FAILURE, type Reply } from '@leasehold/protocol'
+import { CLIENT_BYTES, type ClientMemory, decodedBytes, type Intake, USE } from '../../intake/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 
@@ -27,14 +28,16 @@ const keyOf = ({ principal, request }: Acquire): string => `${request!.scope} ${
 
 export class Polls<R extends PolledRequest> {
   readonly #clock: Clock
+  readonly #memory: ClientMemory
   readonly #limits: HttpLimits
   readonly #parked = new Map<string, { readonly request: R; readonly command: Acquire }>()
   /** Queued requests whose client awaits a response. The timer runs only while there are any. */
   readonly #active = new Set<R>()
   #armed = false
 
-  constructor(clock: Clock, limits: HttpLimits) {
+  constructor({ clock, memory }: Intake, limits: HttpLimits) {
     this.#clock = clock
+    this.#memory = memory
     this.#limits = limits
   }
 
@@ -49,8 +52,17 @@ export class Polls<R extends PolledRequest> {
     this.#active.delete(request)
     this.#parked.set(key, { request, command })
     const cancel = this.#clock.after(this.#limits.pollGapMs, onExpiry)
+    // It needs no check, because it replaces the larger memory of the request that has just ended.
+    let bytes =
+      CLIENT_BYTES.poll +
+      key.length +
+      command.name.length +
+      decodedBytes(command.holder.length + (command.meta?.length ?? 0))
+    this.#memory.add(USE.waitingAcquire, bytes)
     return () => {
       cancel()
+      this.#memory.add(USE.waitingAcquire, -bytes)
+      bytes = 0
       if (this.#parked.get(key)?.request === request) this.#parked.delete(key)
     }
   }

@@ -24,7 +24,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       },
     },
     async (request, reply) => {
-      const { limiter } = context.intake
+      const { limiter, memory } = context.intake
       const { status } = replica
       const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
       const voters = status.peers.filter(({ voter }) => voter)
@@ -40,6 +40,8 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       const backup = lastBackup(context)
       if (backup !== null) telemetry.gauge('backup_age_seconds', backup.ageMs / 1_000)
       telemetry.gauge('connections', connections.count)
+      telemetry.gauge('client_bytes', memory.bytes)
+      telemetry.gauge('client_budget_bytes', memory.bytesMax)
       telemetry.gauge('intake_in_flight', limiter.inFlight)
       telemetry.gauge('intake_limit', Math.floor(limiter.limit))
       telemetry.gauge('intake_queue_age_seconds', limiter.queueMs / 1_000)

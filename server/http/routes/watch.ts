@@ -14,7 +14,7 @@ import {
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type AuthContext, catchUpTo } from '../../intake/index.js'
-import type { Watch, WatchSink } from '../../session/index.js'
+import type { SlowReader, Watch, WatchSink } from '../../session/index.js'
 import type { App, Context } from '../context.js'
 import { admitRead } from '../dispatch/read.js'
 import { finishSpan } from '../observability/request-span.js'
@@ -89,7 +89,7 @@ function sendRetryableStream(
 /** A client that reads nothing for more than this many heartbeats is disconnected. */
 const STALLED_HEARTBEATS_MAX = 2
 
-class WatchStream implements WatchSink {
+class WatchStream implements WatchSink, SlowReader {
   readonly #context: Context
   readonly #request: FastifyRequest
   readonly #reply: FastifyReply
@@ -97,6 +97,7 @@ class WatchStream implements WatchSink {
   #watch: Watch | null = null
   /** Heartbeats that found the stream congested since it last drained. */
   #stalledHeartbeats = 0
+  #queuedWrites = 0
 
   constructor(context: Context, request: FastifyRequest, reply: FastifyReply, onClosed: () => void) {
     this.#context = context
@@ -138,7 +139,10 @@ class WatchStream implements WatchSink {
   /** True only if a `drain` event will follow, because nothing else wakes the watch. */
   get congested(): boolean {
     const { raw } = this.#reply
-    return raw.writableNeedDrain && raw.writableLength > this.#context.limits.streamBufferBytes
+    const { limits, sessions } = this.#context
+    return (
+      raw.writableNeedDrain && (raw.writableLength > limits.streamBufferBytes || sessions.sendBuffers.isCongested(this))
+    )
   }
 
   events(events: readonly ChainedEvent[]): void {
@@ -146,7 +150,25 @@ class WatchStream implements WatchSink {
     let text = ''
     for (const event of events)
       text += `id: ${encodeCursor(clusterId, event.seq)}\nevent: ${event.type}\ndata: ${JSON.stringify(eventBody(event, clusterId))}\n\n`
-    this.#reply.raw.write(text)
+    // A string would stay on the heap until the client has read it.
+    this.#reply.raw.write(Buffer.from(text), this.#onWritten)
+    this.#queuedWrites++
+    this.#countBacklog()
+  }
+
+  readonly #onWritten = (): void => {
+    this.#queuedWrites--
+    this.#countBacklog()
+  }
+
+  #countBacklog(): void {
+    if (this.#watch === null) return
+    this.#context.sessions.sendBuffers.update(this, this.#reply.raw.writableLength, this.#queuedWrites)
+  }
+
+  disconnect(): void {
+    this.#reply.raw.destroy()
+    this.#end()
   }
 
   end(code: ErrorCode, detail: string): void {
@@ -174,6 +196,7 @@ class WatchStream implements WatchSink {
     if (this.#watch === null) return
     this.#watch.close()
     this.#watch = null
+    this.#context.sessions.sendBuffers.remove(this)
     finishSpan(this.#context, this.#request, 200)
     this.#onClosed()
   }

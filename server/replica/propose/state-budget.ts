@@ -19,14 +19,6 @@ import { addsDedupRecord } from './dedup-limit.js'
 const MIB = 1_048_576
 
 export const STATE_BUDGET = {
-  /** Heap for code, connections and requests in flight. */
-  reservedBytes: 48 * MIB,
-  /**
-   * The budget's fraction of the remaining heap. A member that installs a snapshot holds the old and the new state at
-   * once, and the garbage collector needs the rest.
-   */
-  heapShare: 1 / 3,
-  bytesMin: 4 * MIB,
   /** Keeps every table below 2^23 rows: a larger Map fails to grow after deletions, whatever the heap. */
   bytesMax: 3_072 * MIB,
   /** Allowance beyond the budget for the idempotency records of commands that add nothing else, such as deletions. */
@@ -34,12 +26,6 @@ export const STATE_BUDGET = {
   /** The budget's fraction for tombstones. Releases create them and are never rejected, so old ones are dropped. */
   tombstonesShare: 1 / 4,
 } as const
-
-/** The default budget of a process whose old generation may grow to `heapBytes`. */
-export function defaultBudgetBytes(heapBytes: number): number {
-  const { reservedBytes, heapShare, bytesMin, bytesMax } = STATE_BUDGET
-  return Math.min(Math.max(Math.floor((heapBytes - reservedBytes) * heapShare), bytesMin), bytesMax)
-}
 
 export class StateBudget {
   readonly #ownBytes: number

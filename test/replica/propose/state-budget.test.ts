@@ -2,8 +2,8 @@
 import { type ClientCommand, ERRORS, LIMITS, OK, type Reply } from '@leasehold/protocol'
 import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import { heapBudgets } from '#server/member/heap-budgets.js'
 import { oldGenerationBytes } from '#server/member/heap-limit.js'
-import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import t from '#tap'
 import { reloaded } from '../../machine/driver.js'
 import type { MemoryMember } from '../../support/memory-member.js'
@@ -198,7 +198,7 @@ t.test('the default budget follows the heap, from the smallest to the largest', 
     ['--max-old-space-size=65536', 65_584, 3_072],
   ]
   for (const [flags, heapMib, budgetMib] of cases) {
-    t.equal(Math.floor(defaultBudgetBytes(oldGenerationBytes(flags, heapMib * MIB)) / MIB), budgetMib, flags)
+    t.equal(Math.floor(heapBudgets(oldGenerationBytes(flags, heapMib * MIB)).state / MIB), budgetMib, flags)
   }
 })
 
@@ -206,5 +206,5 @@ t.test("the benchmark's million leases fit the default budget of a 2 GiB heap", 
   const cluster = await startCluster(1)
   const before = cluster.leader.machine.stateBytes
   await cluster.leader.call(acquire('x'.repeat(40), 'holder-999999', { principal: 'bench-million-63' }))
-  t.ok(1_000_000 * (cluster.leader.machine.stateBytes - before) < 0.8 * defaultBudgetBytes(2_048 * MIB))
+  t.ok(1_000_000 * (cluster.leader.machine.stateBytes - before) < 0.8 * heapBudgets(2_048 * MIB).state)
 })

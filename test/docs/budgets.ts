@@ -1,0 +1,59 @@
+/** The table of memory budgets in deploy.md. */
+import { HTTP_LIMITS } from '#server/http/limits.js'
+import { CLIENT_BYTES as B, type MemoryUse, USE } from '#server/intake/client-memory.js'
+import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { type HeapBudgets, heapBudgets } from '#server/member/heap-budgets.js'
+import { SESSION_LIMITS } from '#server/session/limits.js'
+import { table } from './markdown.js'
+
+const MIB = 1_048_576
+const HEAPS_MIB = [96, 512, 2_048, 4_096]
+/** The headers, body and names of an ordinary request or session. */
+const REQUEST_BYTES = 1_536
+const NAME_BYTES = 128
+
+type Cell = (budgets: HeapBudgets) => string
+
+const count = (value: number): string => Math.floor(value).toLocaleString('en-US')
+const size =
+  (budget: keyof HeapBudgets): Cell =>
+  (budgets) => {
+    const mib = budgets[budget] / MIB
+    return `${mib < 10 ? mib.toFixed(1) : count(mib)} MiB`
+  }
+
+/** The documented maximum if that many fit, and otherwise two significant digits. */
+function fitting(fit: number, max: number): string {
+  const unit = 10 ** (Math.floor(Math.log10(fit)) - 1)
+  return count(fit >= max ? max : Math.floor(fit / unit) * unit)
+}
+
+const clients =
+  (use: MemoryUse, bytes: number, max: number): Cell =>
+  (budgets) =>
+    fitting((budgets.clients * use.share) / bytes, max)
+
+const SESSION = B.connection + B.session + NAME_BYTES
+const OPEN_REQUEST = B.connection + B.httpRequest + REQUEST_BYTES
+const { connectionsMax, waitingTakesShare } = HTTP_LIMITS
+
+const ROWS: readonly (readonly [string, Cell])[] = [
+  ['**state**', size('state')],
+  ['**usage**', size('usage')],
+  ['**clients**, which holds any one of:', size('clients')],
+  ['sessions', clients(USE.connection, SESSION, SESSION_LIMITS.sessionsMax)],
+  ['sessions with TLS', clients(USE.connection, SESSION + B.tls, SESSION_LIMITS.sessionsMax)],
+  ['watches', clients(USE.watch, B.watch, SESSION_LIMITS.watchesMax)],
+  ['waiting acquires on sessions', clients(USE.waitingAcquire, B.waitingAcquire, INTAKE_LIMITS.waitingMax)],
+  ['waiting acquires over HTTP', clients(USE.waitingAcquire, OPEN_REQUEST, connectionsMax)],
+  ['waiting takes over HTTP', clients(USE.waitingTake, OPEN_REQUEST + B.poll, waitingTakesShare * connectionsMax)],
+  ['**takes**', size('takes')],
+  ['**caches**', size('caches')],
+  ['**send buffers**', size('sendBuffers')],
+]
+
+export function budgetTable(): string {
+  const heads = HEAPS_MIB.map((mib) => (mib < 1_024 ? `${mib} MiB` : `${mib / 1_024} GiB`))
+  const rows = ROWS.map(([label, cell]) => [label, ...HEAPS_MIB.map((mib) => cell(heapBudgets(mib * MIB)))])
+  return table(['heap (`--max-old-space-size`)', ...heads], rows)
+}
