@@ -154,15 +154,15 @@ t.test('a change is replicated once, and only slow-refilling buckets are persist
 })
 
 t.test('every changed bucket is eventually replicated, even if changes exceed the limit per tick', async (t) => {
-  const buckets = new BucketStore(2_000, SECRET)
+  const buckets = new BucketStore(20_000, SECRET)
   const busy = viewOf([{ tokens: 1_000, perMs: 86_400_000 }], 1, 'busy')
   const replicated = new Set<string>()
   for (let tick = 0; tick < 20; tick++) {
-    for (let n = 0; n < 1_000; n++) buckets.take(busy, `k${n}`, want(1), 0)
+    for (let n = 0; n < 8_000; n++) buckets.take(busy, `k${n}`, want(1), 0)
     if (tick === 0) buckets.take(DAY, 'rare', want(1), 0)
     const changes = buckets.drainRows(MARK.replicate, 100, 0, 0)
     const rows = changes.reduce((sum, { rows, width }) => sum + rows.length / (9 + 8 * width), 0)
-    t.ok(rows < 150, `${rows} at once`)
+    t.ok(rows < 2_500, `${rows} at once`)
     for (const { quota } of changes) replicated.add(quota)
   }
   t.same([...replicated], ['busy', 'day'])
@@ -226,6 +226,29 @@ t.test('key hashes are distinct, depend on the secret, and match the reference v
   t.same([one.hash('abc').high, one.low], [3_980_526_749, 4_215_119_086])
   t.same([one.hash('customer-42').high, one.low], [335_782_735, 3_068_360_536])
   t.throws(() => new SipHash(new Uint8Array(3)), /16 bytes/)
+})
+
+t.test('a table has segments in proportion to its buckets, and keeps them all as it splits and merges', async (t) => {
+  const table = new GcraTable(TEN, 0, 5)
+  const random = new SeededRandom(3)
+  const keys = Array.from({ length: 40_000 }, () => [0, 1].map(() => 1 + Math.floor(random.next() * (2 ** 32 - 1))))
+  const add = ([high, low]: number[]) => {
+    const segment = table.openSegment(high!)
+    segment.mark(segment.add(high!, low!, low!), MARK.persist)
+  }
+  const isKept = ([high, low]: number[]) => {
+    const segment = table.segment(high!)!
+    const cell = segment.find(high!, low!)
+    return segment.fullAtMs(cell) === low && (segment.marked & segment.marks[cell]!) === MARK.persist
+  }
+  const sizes = () => [[...table.segments()].length, table.count]
+  keys.slice(0, 1_000).forEach(add)
+  t.same(sizes(), [1, 1_000])
+  keys.slice(1_000).forEach(add)
+  t.same([sizes(), keys.every(isKept)], [[16, 40_000], true])
+  for (const [high, low] of keys.splice(1_000)) table.segment(high!)!.remove(table.segment(high!)!.find(high!, low!))
+  table.compact()
+  t.same([sizes(), keys.every(isKept)], [[1, 1_000], true])
 })
 
 t.test('a segment finds every key until it is removed, whatever else was removed', async (t) => {

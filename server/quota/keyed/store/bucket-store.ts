@@ -9,7 +9,7 @@ import type { RateStates } from '../../rate-states.js'
 import { AdjustmentDedup } from '../adjustment-dedup.js'
 import { type BucketRows, readKept, rowBytes, rowBytesOf, writeRow } from './bucket-rows.js'
 import { convertUsage, type GcraRate, NOTHING_KEPT, usageToKeep } from './convert-usage.js'
-import { GcraTable, MARK, rateState, SEGMENTS, type Segment } from './gcra-table.js'
+import { GcraTable, MARK, rateState, type Segment, SLOTS } from './gcra-table.js'
 import { SipHash } from './siphash.js'
 import { hasOneRate, migrationsOf } from './spec-epoch.js'
 
@@ -45,8 +45,8 @@ export interface KeyResult {
 const DEBT_MS_MAX = 2 ** 40
 /** How many buckets are sampled to choose one for eviction. */
 const EVICTION_SAMPLES = 16
-/** Segments per table that one sweep visits, so that eight sweeps cover a table. */
-const SEGMENTS_PER_SWEEP = 32
+/** Slots per table that one sweep visits, so that eight sweeps cover a table. */
+const SLOTS_PER_SWEEP = 32
 
 export class BucketStore {
   readonly #keysMax: number
@@ -54,7 +54,7 @@ export class BucketStore {
   readonly #format: () => number
   #hash: SipHash
   #sweepCursor = 0
-  /** The segment index at which the next `drainRows` starts. */
+  /** The slot at which the next `drainRows` starts. */
   #drainCursor = 0
   #random = 1
   /** IDs of executed adjustments, hashed with the same secret as the keys. */
@@ -192,7 +192,7 @@ export class BucketStore {
   sweep(nowMs: number): void {
     this.dedup.sweep(nowMs)
     for (const table of this.#tables.values()) {
-      for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SEGMENTS_PER_SWEEP)) {
+      for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SLOTS_PER_SWEEP)) {
         for (let cell = segment.cells - 1; cell >= 0; cell--) {
           // A removal may shift another bucket into this cell.
           while (
@@ -208,8 +208,8 @@ export class BucketStore {
         segment.shrink()
       }
     }
-    this.#sweepCursor = (this.#sweepCursor + SEGMENTS_PER_SWEEP) % SEGMENTS
-    if (this.#sweepCursor === 0) for (const table of this.#tables.values()) table.dropOldEpochs()
+    this.#sweepCursor = (this.#sweepCursor + SLOTS_PER_SWEEP) % SLOTS
+    if (this.#sweepCursor === 0) for (const table of this.#tables.values()) table.compact()
   }
 
   /**
@@ -221,15 +221,15 @@ export class BucketStore {
     const parts = new Map<GcraTable, RowParts>()
     const hasDetails = this.#format() >= KEPT_USAGE_FORMAT
     let left = rowsMax
-    for (let step = 0; step < SEGMENTS && left > 0; step++) {
+    for (let step = 0; step < SLOTS && left > 0; step++) {
       for (const table of this.#tables.values()) {
-        const segment = table.segment(this.#drainCursor << 24)
+        const segment = table.segmentAt(this.#drainCursor)
         if (segment === undefined || (segment.marked & mark) === 0) continue
         const own = parts.get(table) ?? new Map()
         parts.set(table, own)
         left -= drainSegment(segment, mark, skipWithinMs, hasDetails, own, nowMs)
       }
-      this.#drainCursor = (this.#drainCursor + 1) % SEGMENTS
+      this.#drainCursor = (this.#drainCursor + 1) % SLOTS
     }
     return [...parts].flatMap(([{ name, version, width, latest }, own]) =>
       [...own].map(([kept, rows]) => {
@@ -334,7 +334,7 @@ export class BucketStore {
       table = undefined
     }
     if (table === undefined) {
-      table = new GcraTable(view, nowMs)
+      table = new GcraTable(view, nowMs, Math.imul(this.#tables.size, 97))
       this.#tables.set(view.name, table)
     } else if (table.version !== view.version) table.updateSpec(view, nowMs)
     return table

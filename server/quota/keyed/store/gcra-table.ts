@@ -6,7 +6,8 @@
  * room for is kept beside the bucket.
  *
  * The table uses open addressing with linear probing. It is split into segments that resize independently, so that
- * growth never causes a long pause.
+ * growth never causes a long pause. An empty segment takes about 1 KB of heap and a member may have thousands of tables,
+ * so a table starts with one segment, and splits a segment only when it is large.
  */
 import type { QuotaView } from '@leasehold/protocol'
 import type { RateState } from '../../rate-states.js'
@@ -21,7 +22,10 @@ import {
 } from './convert-usage.js'
 import { migrationsOf, newEpoch, type SpecEpoch } from './spec-epoch.js'
 
-export const SEGMENTS = 256
+/** The top byte of a key's hash is its slot. A segment holds a range of slots. */
+export const SLOTS = 256
+/** A segment with this many buckets is split, unless it holds a single slot. */
+const SPLIT_BUCKETS = 3_072
 const CELLS_MIN = 8
 
 /**
@@ -50,8 +54,12 @@ export class Segment {
   count = 0
   epoch: SpecEpoch
 
-  constructor(epoch: SpecEpoch) {
+  /** How many slots it holds: a power of two, of which its first slot is a multiple. */
+  readonly slots: number
+
+  constructor(epoch: SpecEpoch, slots: number) {
     this.epoch = epoch
+    this.slots = slots
     this.fullMs = new Float64Array(CELLS_MIN * epoch.width)
   }
 
@@ -258,6 +266,17 @@ export class Segment {
     if (cells < this.cells) this.#resize(cells)
   }
 
+  /** Copies the buckets in the slots [from, to) of a segment that has the same epoch. */
+  copyFrom(source: Segment, from: number, to: number): void {
+    this.marked |= source.marked
+    for (let cell = 0; cell < source.cells; cell++) {
+      const high = source.hashes[2 * cell]!
+      const low = source.hashes[2 * cell + 1]!
+      if ((high !== 0 || low !== 0) && high >>> 24 >= from && high >>> 24 < to)
+        this.#copy(source, cell, this.add(high, low, 0))
+    }
+  }
+
   #resize(cells: number): void {
     const { hashes, fullMs, marks, plans, kept } = this
     const before = { hashes, fullMs, marks, plans, kept }
@@ -312,11 +331,17 @@ export function rateState({ perMs, burst, windowMs }: GcraRate, remaining: numbe
 
 export class GcraTable {
   readonly name: string
-  readonly #segments = new Array<Segment | undefined>(SEGMENTS)
+  /** By slot. It is empty without a segment, and has one element while a single segment holds all slots. */
+  #segments: Segment[] = []
+  /** Turns a slot into an index of `#segments`. */
+  #mask = 0
+  /** Which of its slots stands for a segment in `segmentAt`. It varies, so that work on many small tables is spread. */
+  readonly #phase: number
   /** Oldest first; the last one is current. Segments migrate lazily, when they are accessed. */
   #epochs: SpecEpoch[]
 
-  constructor(view: QuotaView, nowMs: number) {
+  constructor(view: QuotaView, nowMs: number, phase = 0) {
+    this.#phase = phase
     this.name = view.name
     this.#epochs = [newEpoch(view, nowMs)]
   }
@@ -346,7 +371,7 @@ export class GcraTable {
   }
   get count(): number {
     let count = 0
-    for (const segment of this.#segments) count += segment?.count ?? 0
+    for (const segment of new Set(this.#segments)) count += segment.count
     return count
   }
 
@@ -355,23 +380,45 @@ export class GcraTable {
     this.#epochs.push(newEpoch(view, nowMs))
   }
 
-  /** The segment for a hash, migrated to the current epoch, or undefined if it was never created. */
+  /** The segment for a hash, migrated to the current epoch, or undefined if the table has none. */
   segment(high: number): Segment | undefined {
-    const segment = this.#segments[high >>> 24]
+    const segment = this.#segments[(high >>> 24) & this.#mask]
     return segment === undefined ? undefined : this.#migrate(segment)
   }
 
+  /** The segment to add a bucket to. It invalidates the segments and cells that were found before. */
   openSegment(high: number): Segment {
-    const segment = this.segment(high) ?? new Segment(this.latest)
-    this.#segments[high >>> 24] = segment
-    return segment
+    if (this.#segments.length === 0) this.#segments = [new Segment(this.latest, SLOTS)]
+    const segment = this.segment(high)!
+    if (segment.count < SPLIT_BUCKETS || segment.slots === 1) return segment
+    this.#split(segment, (high >>> 24) & -segment.slots)
+    return this.segment(high)!
   }
 
-  /** The non-empty segments with an index in [from, to), migrated to the current epoch. */
-  *segments(from = 0, to = SEGMENTS): Generator<Segment, void> {
-    for (let at = from; at < to; at++) {
-      const segment = this.#segments[at]
-      if (segment !== undefined && segment.count > 0) yield this.#migrate(segment)
+  /** Returns each segment for exactly one of its slots, migrated to the current epoch. */
+  segmentAt(slot: number): Segment | undefined {
+    const segment = this.#segments[slot & this.#mask]
+    return segment !== undefined && ((slot ^ this.#phase) & (segment.slots - 1)) === 0
+      ? this.#migrate(segment)
+      : undefined
+  }
+
+  /** The non-empty segments that `segmentAt` returns for the slots [from, to). */
+  *segments(from = 0, to = SLOTS): Generator<Segment, void> {
+    for (let slot = from; slot < to; slot++) {
+      const segment = this.segmentAt(slot)
+      if (segment !== undefined && segment.count > 0) yield segment
+    }
+  }
+
+  #split(segment: Segment, firstSlot: number): void {
+    if (this.#mask === 0) this.#segments = new Array<Segment>(SLOTS)
+    this.#mask = SLOTS - 1
+    const slots = segment.slots / 2
+    for (const from of [firstSlot, firstSlot + slots]) {
+      const half = new Segment(segment.epoch, slots)
+      half.copyFrom(segment, from, from + slots)
+      this.#segments.fill(half, from, from + slots)
     }
   }
 
@@ -382,12 +429,19 @@ export class GcraTable {
     return segment
   }
 
-  /** Drops the epochs that no segment still has to migrate through. Called after each complete sweep. */
-  dropOldEpochs(): void {
-    const first = Math.min(
-      this.#epochs.length - 1,
-      ...this.#segments.flatMap((segment) => (segment === undefined ? [] : [this.#epochs.indexOf(segment.epoch)])),
-    )
+  /**
+   * Merges the segments of a table that has become small, and drops the epochs that no segment still has to migrate
+   * through. Called after each complete sweep.
+   */
+  compact(): void {
+    const { count } = this
+    if (count === 0 || (this.#mask !== 0 && count < SPLIT_BUCKETS / 2)) {
+      const merged = count === 0 ? [] : [new Segment(this.latest, SLOTS)]
+      for (const segment of this.segments()) merged[0]!.copyFrom(segment, 0, SLOTS)
+      this.#segments = merged
+      this.#mask = 0
+    }
+    const first = Math.min(this.#epochs.length - 1, ...this.#segments.map(({ epoch }) => this.#epochs.indexOf(epoch)))
     if (first > 0) this.#epochs = this.#epochs.slice(first)
   }
 }
