@@ -7,13 +7,8 @@ import type { IssuerOptions } from './issuer-options.js'
 import { hasKeys, IssuerReadiness, type IssuerReadinessOptions, NO_KEYS_YET } from './issuer-readiness.js'
 import { KeySet } from './key-set.js'
 import { hashKey } from './keys.js'
-import { ACCESS_LIMITS, type JwtCacheLimits } from './limits.js'
+import { ACCESS_LIMITS } from './limits.js'
 import { quoteClaim, unauthenticated } from './principals.js'
-
-const LARGEST_CACHE: JwtCacheLimits = {
-  tokensMax: ACCESS_LIMITS.cachedTokensMax,
-  groupsBytesMax: ACCESS_LIMITS.cachedGroupsBytesMax,
-}
 
 export class Issuers {
   readonly #issuers: readonly Issuer[]
@@ -26,9 +21,9 @@ export class Issuers {
     all: readonly IssuerOptions[],
     clock: Clock,
     telemetry: Telemetry,
-    cache = LARGEST_CACHE,
+    cacheBytes: number = ACCESS_LIMITS.cacheBytesMax,
   ): Promise<Issuers> {
-    const issuers = new Issuers(all, clock, telemetry, cache)
+    const issuers = new Issuers(all, clock, telemetry, cacheBytes)
     try {
       for (const { keySet } of issuers.#issuers) await keySet.start()
     } catch (error) {
@@ -38,11 +33,11 @@ export class Issuers {
     return issuers
   }
 
-  private constructor(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry, cache: JwtCacheLimits) {
+  private constructor(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry, cacheBytes: number) {
     this.#verified = new LRUCache({
-      max: cache.tokensMax,
-      maxSize: cache.groupsBytesMax,
-      sizeCalculation: ({ groups }) => groups.length + 1,
+      max: ACCESS_LIMITS.cachedTokensMax,
+      maxSize: Math.min(cacheBytes, ACCESS_LIMITS.cacheBytesMax),
+      sizeCalculation: ({ principal, groups }) => ACCESS_LIMITS.cachedTokenBytes + principal.length + groups.length,
     })
     const report = () =>
       telemetry.gauge('jwt_issuers_failing', this.#issuers.filter(({ keySet }) => keySet.failing).length)

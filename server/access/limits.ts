@@ -5,8 +5,10 @@ export const ACCESS_LIMITS = {
 
   /** Size of the cache of verified JWTs. */
   cachedTokensMax: 10_000,
-  /** Total size of the groups in that cache. */
-  cachedGroupsBytesMax: 16_777_216,
+  /** The heap that it may use. A server lowers this on a small heap. */
+  cacheBytesMax: 25_165_824,
+  /** The heap that one entry uses, besides its principal and groups. */
+  cachedTokenBytes: 512,
   /**
    * One JWT's short groups, and also its long ones, when encoded. Each of its acquires carries them through the log.
    */
@@ -48,9 +50,3 @@ export const ACCESS_LIMITS = {
   /** Deadline of one such attempt. */
   bootstrapKeyTimeoutMs: 2_000,
 } as const
-
-/** The size of the cache of verified JWTs, which is smaller on a small heap. */
-export interface JwtCacheLimits {
-  readonly tokensMax: number
-  readonly groupsBytesMax: number
-}

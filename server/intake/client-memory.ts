@@ -8,7 +8,8 @@
  * - Requests in flight stop when together they have reached that use's `share` of the room that long-lived uses leave.
  * - Renewals and releases have a reserve that nothing else can use.
  */
-import { assertRules, CLASS, classOf, isChange, type Op, ProtocolError } from '@leasehold/protocol'
+import { assertRules, CLASS, classOf, isChange, OP, type Op, ProtocolError } from '@leasehold/protocol'
+import type { SharedMemory } from '../quota/index.js'
 
 const MIB = 1_048_576
 
@@ -25,6 +26,8 @@ export const CLIENT_BYTES = {
   poll: 4_096,
   /** A request in flight, without its body. */
   request: 1_024,
+  /** Added to a take, which may be waiting for the leader or the log. */
+  take: 2_048,
   /** The part of a waiting acquire that is not in the replicated state. */
   waitingAcquire: 512,
   /** An entry that a request table keeps for reuse. */
@@ -37,7 +40,8 @@ export const CLIENT_BYTES = {
 /** V8 uses two bytes for each character of a string if any of them is beyond Latin-1. */
 export const decodedBytes = (encodedBytes: number): number => 2 * encodedBytes
 
-export const requestBytes = (bodyBytes: number): number => CLIENT_BYTES.request + decodedBytes(bodyBytes)
+export const requestBytes = (op: Op, bodyBytes: number): number =>
+  CLIENT_BYTES.request + (op === OP.take ? CLIENT_BYTES.take : 0) + decodedBytes(bodyBytes)
 
 /** The heap size of a request's URL and headers. Node.js keeps each name twice. */
 export function headerBytes({ url = '', rawHeaders }: { url?: string | undefined; rawHeaders: string[] }): number {
@@ -55,9 +59,10 @@ export interface MemoryUse {
 }
 
 export const USE = {
-  /** Over HTTP, it holds a connection and a request. The take itself is in the quota service's budget. */
+  /** The HTTP request of a waiting take, and the takes that exceed the quota service's own budget. */
   waitingTake: { pool: 'longLived', share: 11 / 16, noun: 'waiting takes' },
   watch: { pool: 'longLived', share: 12 / 16, noun: 'watches' },
+  allotment: { pool: 'longLived', share: 12 / 16, noun: 'client allotments' },
   gateway: { pool: 'longLived', share: 12 / 16, noun: 'gateway connections' },
   waitingAcquire: { pool: 'longLived', share: 13 / 16, noun: 'waiting acquires' },
   connection: { pool: 'longLived', share: 14 / 16, noun: 'connections' },
@@ -65,6 +70,9 @@ export const USE = {
   write: { pool: 'inFlight', share: 3 / 4, noun: 'writes' },
   renewal: { pool: 'reserve', share: 1 / 16, noun: 'renewals and releases' },
 } as const satisfies Record<string, MemoryUse>
+
+/** Requests in flight have this much room even if memory that is never rejected has taken theirs. */
+const ROOM_SHARE_MIN = 1 / 32
 
 assertRules('client memory', [
   [USE.waitingTake.share < USE.waitingAcquire.share, 'waiting takes leave room for waiting acquires'],
@@ -97,7 +105,7 @@ export class ClientMemory {
     const { bytesMax } = this
     if (pool === 'reserve') return this.#reserve + bytes <= share * bytesMax || this.bytes + bytes <= bytesMax
     const room = (1 - USE.renewal.share) * bytesMax - this.#longLived
-    if (pool === 'inFlight') return this.#inFlight + bytes <= share * room
+    if (pool === 'inFlight') return this.#inFlight + bytes <= share * Math.max(room, ROOM_SHARE_MIN * bytesMax)
     return this.#longLived + bytes <= share * bytesMax && this.#inFlight + bytes <= room
   }
 
@@ -118,6 +126,11 @@ export class ClientMemory {
     this.check(use, bytes)
     this.add(use, bytes)
     return () => this.add(use, -bytes)
+  }
+
+  /** The budget as the quota service sees it. */
+  sharedFor(use: MemoryUse): SharedMemory {
+    return { hasRoom: () => this.admits(use, 1), add: (bytes) => this.add(use, bytes) }
   }
 
   /** OVERLOADED for a request in flight, whose room returns within moments. Otherwise LIMIT_REACHED. */

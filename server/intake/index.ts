@@ -5,7 +5,9 @@ export {
   type Admission,
   type Denial,
   NO_TAKES,
+  QUOTA_CACHE_SIZES,
   QUOTA_LIMITS,
+  type QuotaCacheSizes,
   SERIES_KINDS,
   type SeriesKind,
   sumRows,
@@ -27,6 +29,7 @@ export {
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
 export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './intake.js'
 export type { SearchQuery } from './lease-searches.js'
+export { INTAKE_LIMITS } from './limits.js'
 export { listLeases, listPools, listQuotas } from './name-pages.js'
 export { authorizeOp, WATCH_VERBS } from './permissions.js'
 export { notHeldDetail, readLease } from './reads.js'

@@ -21,6 +21,8 @@ export interface IntakeOptions {
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
+  /** Given if it is shared with the quota service. Its size replaces `limits.clientBytesMax`. */
+  readonly memory?: ClientMemory
   /** Overrides, for tests. */
   readonly limits?: Partial<IntakeLimits>
 }
@@ -61,9 +63,8 @@ export class Intake {
     this.telemetry = options.telemetry
     this.#random = options.random
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
-    const { clientBytesMax, spareEntriesShare } = this.limits
-    this.memory = new ClientMemory(clientBytesMax)
-    this.spareEntriesLeft = Math.floor((clientBytesMax * spareEntriesShare) / CLIENT_BYTES.spareEntry)
+    this.memory = options.memory ?? new ClientMemory(this.limits.clientBytesMax)
+    this.spareEntriesLeft = Math.floor((this.memory.bytesMax * this.limits.spareEntriesShare) / CLIENT_BYTES.spareEntry)
     this.requestLog = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
     this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits)

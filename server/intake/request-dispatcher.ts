@@ -48,6 +48,7 @@ import {
 } from '../quota/index.js'
 import { DISK_LOW, ETCD_LOW, type Recipient } from '../replica/index.js'
 import { AuthContext } from './auth-context.js'
+import { CLIENT_BYTES, requestBytes, USE, useOf } from './client-memory.js'
 import type { Intake } from './intake.js'
 import type { LimiterRejection } from './limiter/concurrency-limiter.js'
 import { LIMITER } from './limits.js'
@@ -288,11 +289,13 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     if (rejection === null) return true
     const code = rejection === 'SHUTTING_DOWN' ? rejection : 'OVERLOADED'
     this.#intake.requestLog.countRejected(op, header.attempt, REJECTION_CAUSES[rejection], this.#sender)
-    this.#reject(op, header.id, header.attempt, code, REJECTION_DETAILS[rejection])
+    const detail =
+      rejection === 'memory' ? this.#intake.memory.rejectionDetail(useOf(op)) : REJECTION_DETAILS[rejection]
+    this.#reject(op, header.id, header.attempt, code, detail)
     return false
   }
 
-  #check(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof REJECTION_DETAILS | null {
+  #check(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): RejectionReason | null {
     const { limits, limiter } = this.#intake
     const { inFlight, inFlightBytes, pages, load } = this.#table
     if (inFlight >= limits.inFlightPerSessionMax) return 'full'
@@ -300,6 +303,7 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     if (isPaged(op) && pages >= limits.pagesPerSessionMax) return 'full'
     const rejection = this.#intake.check(op, bodyBytes, remainingMs)
     if (rejection === 'OVERLOADED') return remainingMs <= 0 ? 'past' : 'full'
+    if (rejection === null && !this.#intake.memory.admits(useOf(op), requestBytes(op, bodyBytes))) return 'memory'
     return rejection ?? limiter.check(op, attempt, criticality, load, remainingMs)
   }
 
@@ -398,11 +402,15 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
 
   /** A retry that takes over its own place in a queue does not count as a new waiter. */
   #checkWaiters(op: Op, key: number | string): void {
-    const { limits, waiting } = this.#intake
+    const { limits, waiting, memory } = this.#intake
+    // An HTTP request has been checked for more than this.
+    const hasRoom = op === OP.take || this.#quiet || memory.admits(USE.waitingAcquire, CLIENT_BYTES.waitingAcquire)
     const share = op === OP.take ? limits.waitingTakesShare : 1
-    if (this.#table.waiting < share * limits.waitingPerSessionMax && waiting < share * limits.waitingMax) return
+    if (hasRoom && this.#table.waiting < share * limits.waitingPerSessionMax && waiting < share * limits.waitingMax)
+      return
     if (this.#table.findQueued(key) !== undefined) return
     this.#intake.requestLog.countRejected(op, 1, 'bound', this.#sender)
+    if (!hasRoom) throw memory.rejection(USE.waitingAcquire)
     throw new ProtocolError('LIMIT_REACHED', `too many ${opName(op)}s are waiting; nothing was executed`)
   }
 
@@ -504,7 +512,7 @@ const isExecuted = (code: number): boolean => code <= QUEUED || ERRORS[errorOfWi
 
 const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000
 
-type RejectionReason = LimiterRejection | 'SHUTTING_DOWN' | 'past' | 'full'
+type RejectionReason = LimiterRejection | 'SHUTTING_DOWN' | 'past' | 'full' | 'memory'
 
 /** The `cause` label of the metric, by rejection reason. */
 export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RejectionCause>> = {
@@ -512,12 +520,13 @@ export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RejectionCause>>
   past: 'deadline',
   late: 'deadline',
   full: 'bound',
+  memory: 'bound',
   busy: 'busy',
   share: 'share',
 }
 
 /** The error message for the client, by rejection reason. */
-export const REJECTION_DETAILS: Readonly<Record<RejectionReason, string>> = {
+export const REJECTION_DETAILS: Readonly<Record<Exclude<RejectionReason, 'memory'>, string>> = {
   SHUTTING_DOWN: 'this member is shutting down; nothing was executed',
   past: 'the deadline had already passed when the request arrived; nothing was executed',
   late: 'this member is busy and could not answer before the deadline; nothing was executed',

@@ -120,7 +120,7 @@ export class RequestTable {
     this.inFlightBytes += entry.bytes
     this.#intake.inFlight++
     this.#intake.inFlightBytes += entry.bytes
-    this.#intake.memory.add(useOf(op), requestBytes(entry.bytes))
+    this.#intake.memory.add(useOf(op), requestBytes(op, entry.bytes))
     return entry
   }
 
@@ -221,7 +221,7 @@ export class RequestTable {
     this.inFlightBytes -= entry.bytes
     this.#intake.inFlight--
     this.#intake.inFlightBytes -= entry.bytes
-    this.#intake.memory.add(useOf(entry.op as Op), -requestBytes(entry.bytes))
+    this.#intake.memory.add(useOf(entry.op as Op), -requestBytes(entry.op as Op, entry.bytes))
   }
 }
 

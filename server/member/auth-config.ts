@@ -7,7 +7,6 @@ import {
   type KeyFile,
   readBootstrapKey,
 } from '../access/index.js'
-import type { JwtCacheLimits } from '../access/limits.js'
 import type { ActivityWindow, MemberActivity } from '../http/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
 import { type Address, isLoopback, type PeerListener } from '../peers/index.js'
@@ -52,7 +51,7 @@ async function mayHaveState({ dataPath, peering }: StateSources): Promise<boolea
 /** Throws TlsFileError. */
 export async function loadAuthConfig(
   options: AuthOptions & StateSources,
-  jwtCache: JwtCacheLimits,
+  jwtCacheBytes: number,
   telemetry: Telemetry,
   onClose: OnClose,
 ): Promise<AuthConfig> {
@@ -60,7 +59,7 @@ export async function loadAuthConfig(
     options.keyFile === undefined ? null : await readBootstrapKey(options.keyFile, await mayHaveState(options))
   const issuers =
     options.issuers &&
-    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry, jwtCache))
+    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry, jwtCacheBytes))
   onClose(async () => issuers?.close())
   return { auth: { issuers, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }

@@ -8,10 +8,8 @@
  *   room of clients and waiting takes: a member that is so far behind is unready, and sends its clients away.
  */
 import { assertRules } from '@leasehold/protocol'
-import { ACCESS_LIMITS, type JwtCacheLimits } from '../access/limits.js'
 import { HTTP_LIMITS } from '../http/limits.js'
-import { CLIENT_BYTES } from '../intake/index.js'
-import { INTAKE_LIMITS } from '../intake/limits.js'
+import { CLIENT_BYTES, INTAKE_LIMITS, QUOTA_CACHE_SIZES, QUOTA_LIMITS, type QuotaCacheSizes } from '../intake/index.js'
 import { STATE_BUDGET } from '../replica/propose/state-budget.js'
 import { USAGE_BUDGET } from '../replica/propose/usage-budget.js'
 import { SEND_BUFFERS } from '../services/index.js'
@@ -51,7 +49,7 @@ export interface HeapBudgets {
   readonly usage: number
   /** Connections, watches, waiting requests and requests in flight (intake/client-memory.ts). */
   readonly clients: number
-  /** Takes that the quota service has not decided yet. */
+  /** Reserved for waiting takes. Beyond it, they use free room in `clients`. */
   readonly takes: number
   /** Tables that drop entries when they are full. */
   readonly caches: number
@@ -97,30 +95,34 @@ export function assertHeapBudgets(heapBytes: number, budgets: HeapBudgets): void
 
 for (let bytes = HEAP.smallestBytes; bytes <= 65_536 * MIB; bytes *= 2) assertHeapBudgets(bytes, heapBudgets(bytes))
 
-/** Each cache's share of their budget, the worst-case size of one entry, and the entries that it needs at most. */
-export const CACHES = {
-  /** Half of the share is for the JWTs' groups. */
-  jwts: { share: 0.1, entryBytes: 2_048, max: ACCESS_LIMITS.cachedTokensMax },
+/** Each cache's share of their budget, and the size of an entry with the longest key. */
+const CACHES = {
+  jwts: { share: 0.08 },
+  keyAccounts: { share: 0.08, entryBytes: 1_280 },
+  adjustmentIds: { share: 0.49, entryBytes: 72 },
+  topKeys: { share: 0.13, entryBytes: 600 },
+  /** One entry stands for an exact count and a counter of the sketch in each period, for real and shadow denials. */
+  deniedKeys: { share: 0.22, entryBytes: 4 * QUOTA_LIMITS.activityPeriods * 680 },
 } as const
 
-export type CacheSizes = { readonly [Name in keyof typeof CACHES]: number }
+const sumOf = (shares: readonly number[]): number => Math.round(1_000 * shares.reduce((sum, one) => sum + one)) / 1_000
+assertRules('heap', [
+  [sumOf(Object.values(HEAP.rest)) === 1, 'the rest is divided completely'],
+  [sumOf(Object.values(CACHES).map(({ share }) => share)) === 1, 'the budget for caches is divided completely'],
+])
 
-/** The number of entries in each cache. */
-export function cacheSizes({ caches }: HeapBudgets): CacheSizes {
-  const sizes = Object.entries(CACHES).map(([name, { share, entryBytes, max }]) => [
-    name,
-    Math.min(max, Math.floor((caches * share) / entryBytes)),
-  ])
-  return Object.fromEntries(sizes)
-}
-
-export function jwtCacheLimits(budgets: HeapBudgets): JwtCacheLimits {
-  const groupsBytes = Math.floor((budgets.caches * CACHES.jwts.share) / 2)
+export function quotaCacheSizes({ caches }: HeapBudgets): QuotaCacheSizes {
+  const sizeOf = (name: keyof QuotaCacheSizes): number =>
+    Math.min(QUOTA_CACHE_SIZES[name], Math.floor((caches * CACHES[name].share) / CACHES[name].entryBytes))
   return {
-    tokensMax: cacheSizes(budgets).jwts,
-    groupsBytesMax: Math.min(ACCESS_LIMITS.cachedGroupsBytesMax, groupsBytes),
+    keyAccounts: sizeOf('keyAccounts'),
+    adjustmentIds: sizeOf('adjustmentIds'),
+    topKeys: sizeOf('topKeys'),
+    deniedKeys: sizeOf('deniedKeys'),
   }
 }
+
+export const jwtCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.jwts.share)
 
 /** Connections over the limit, and as many TLS handshakes, may exceed their part of the budget by 1/32 of it. */
 export function connectionsOverMax({ clients }: HeapBudgets): number {

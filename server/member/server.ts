@@ -39,7 +39,7 @@ import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
 import type { EtcdSettings } from './etcd-engine.js'
 import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
-import { connectionsOverMax, type HeapBudgets, heapBudgets, jwtCacheLimits } from './heap-budgets.js'
+import { connectionsOverMax, type HeapBudgets, heapBudgets, jwtCacheBytes, quotaCacheSizes } from './heap-budgets.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
@@ -130,7 +130,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   const budgets = heapBudgets(oldGenerationBytes())
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { port, sockets, gateway, limits } = await loadPorts(config, budgets, onClose)
-  const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, jwtCacheLimits(budgets), telemetry, onClose)
+  const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, jwtCacheBytes(budgets), telemetry, onClose)
   const responder = new StartupResponder(config.address, port)
   const openResponder = () => responder.open().catch(cannotListen(responder.address, '--listen'))
   await openResponder()
@@ -187,6 +187,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     replica,
     disk,
     quotaKeysMax: config.quotaKeysMax,
+    quotaMemory: { takeBytesMax: budgets.takes, caches: quotaCacheSizes(budgets) },
     intakeLimits: { clientBytesMax: budgets.clients },
     ...shared,
   })

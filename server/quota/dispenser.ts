@@ -16,7 +16,7 @@ import {
 import type { RateStates } from './rate-states.js'
 import { LEADER_UNAVAILABLE, type QuotaReplies, type Rejection, TOO_MANY_ALLOTMENTS } from './replies.js'
 import { Account } from './shared/account.js'
-import { ClientAllotments } from './shared/client-allotments.js'
+import type { ClientAllotments } from './shared/client-allotments.js'
 import { ClientWaits } from './shared/client-waits.js'
 import type { PollPlace } from './shared/poll-place.js'
 import type { Hold, TokenBalance } from './shared/token-balance.js'
@@ -33,13 +33,14 @@ interface QueueAdvice {
 type RatesOf = (account: TokenBalance, isCurrent: boolean) => RateStates
 
 export class Dispenser {
-  readonly allotments = new ClientAllotments()
+  readonly allotments: ClientAllotments
   readonly inClients = new ClientWaits()
   readonly #replies: QuotaReplies
   readonly #validator: QuotaValidator
   readonly #ratesOf: RatesOf
 
-  constructor(replies: QuotaReplies, validator: QuotaValidator, ratesOf: RatesOf) {
+  constructor(replies: QuotaReplies, validator: QuotaValidator, allotments: ClientAllotments, ratesOf: RatesOf) {
+    this.allotments = allotments
     this.#ratesOf = ratesOf
     this.#replies = replies
     this.#validator = validator

@@ -3,12 +3,14 @@ import { assertRules, LIMITS } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../replica/index.js'
 
 export const QUOTA_LIMITS = {
-  /** Maximum number of requests that wait for tokens. */
+  /** Maximum number of takes and draws that wait for the leader's response. Takes in a queue do not count. */
   waitingMax: 20_000,
   /** Maximum number of client allotments per session. */
   allotmentsPerSessionMax: 1_024,
   /** Maximum number of client allotments per member. */
   allotmentsMax: 100_000,
+  /** The heap that one of them uses. */
+  allotmentBytes: 256,
   /** Maximum number of demands in one draw. Further demands wait for the next draw. */
   demandsPerDrawMax: 4_096,
 
@@ -48,7 +50,7 @@ export const QUOTA_LIMITS = {
 
   // Queued takes
 
-  /** Default budget of the takes that wait, in bytes of heap. */
+  /** Default budget of the takes that wait, in bytes of heap. A server derives it from its heap. */
   takeBytesMax: 536_870_912,
   /** The heap that a waiting take uses besides its names, including its place in a queue. */
   waitingTakeBytes: 2_500,

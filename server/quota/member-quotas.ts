@@ -13,6 +13,7 @@ import { CatchUps, mayBeOutdated } from './freshness.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { SECRET_BYTES } from './keyed/store/siphash.js'
 import { QUOTA_LIMITS as L } from './limits.js'
+import { QUOTA_CACHE_SIZES, type QuotaCacheSizes, type SharedMemory, UNLIMITED_MEMORY } from './memory.js'
 import type { ClientSession, QuotaService, Top, UsageReport, Waiting } from './quota-service.js'
 import { QuotaReplies, type Rejection, type ReplyTarget, SHUTTING_DOWN } from './replies.js'
 import type { TakeRecipient } from './take/decision.js'
@@ -33,6 +34,11 @@ export interface QuotasOptions {
   readonly keyFiles?: KeyFiles
   /** The heap that waiting takes may use. Defaults to `QUOTA_LIMITS.takeBytesMax`. */
   readonly takeBytesMax?: number
+  /** Where waiting takes find room beyond `takeBytesMax`. Without it, they find none. */
+  readonly takeMemory?: SharedMemory
+  /** Without it, client allotments are limited only by their number. */
+  readonly allotmentMemory?: SharedMemory
+  readonly caches?: QuotaCacheSizes
 }
 
 export class MemberQuotas implements QuotaService {
@@ -50,19 +56,29 @@ export class MemberQuotas implements QuotaService {
 
   constructor(options: QuotasOptions) {
     const { replica, clock, random, telemetry, keysMax = L.keyBucketsMax, keyFiles = null } = options
+    const { caches = QUOTA_CACHE_SIZES, allotmentMemory = UNLIMITED_MEMORY } = options
     const replies = new QuotaReplies(random)
     const validator = new QuotaValidator(replica)
-    const budget = new WaitingBudget(options.takeBytesMax ?? L.takeBytesMax)
+    const budget = new WaitingBudget(options.takeBytesMax ?? L.takeBytesMax, options.takeMemory)
     const secret = random.bytes(SECRET_BYTES)
     const parts = { replica, clock, random, telemetry, replies, validator }
     this.#replica = replica
     this.#clock = clock
     this.#replies = replies
     this.#validator = validator
-    this.activity = new QuotaActivity(secret, (name) => replica.state.quota(name)?.made ?? -1)
+    this.activity = new QuotaActivity(secret, (name) => replica.state.quota(name)?.made ?? -1, caches.deniedKeys)
     this.#catchUps = new CatchUps(replica, replies)
     this.#open = new OpenTakes(clock, replies, budget)
-    this.#rates = new Rates({ ...parts, activity: this.activity, budget, secret, keysMax, files: keyFiles })
+    this.#rates = new Rates({
+      ...parts,
+      activity: this.activity,
+      budget,
+      secret,
+      keysMax,
+      caches,
+      allotmentMemory,
+      files: keyFiles,
+    })
     this.#usageLog = new UsageLog(replica, clock, replies, telemetry)
     const counting = { ...parts, rates: this.#rates, log: this.#usageLog }
     this.#path = new TakePath({ ...counting, catchUps: this.#catchUps, open: this.#open })

@@ -33,11 +33,14 @@ export const SHUTTING_DOWN = notTaken('SHUTTING_DOWN', 'this member is shutting 
 export const TOO_MANY_WAITING = notTaken('OVERLOADED', 'too many requests are waiting for tokens')
 export const WAITING_BUDGET_USED = notTaken(
   'LIMIT_REACHED',
-  'too many takes are waiting for the heap of this member or its leader: retry later, or raise their heap limit',
+  'the memory budget for waiting takes is used up, on this member or its leader: retry later, or give every member a larger heap (--max-old-space-size)',
 )
 export const DEADLINE_PASSED = notTaken('OVERLOADED', 'the deadline passed while the request waited for tokens')
 export const LEADER_UNAVAILABLE = notTaken('NO_QUORUM', 'cannot check the quota because the leader is unavailable')
-export const TOO_MANY_ALLOTMENTS = notTaken('LIMIT_REACHED', 'too many client allotments are open')
+export const TOO_MANY_ALLOTMENTS = notTaken(
+  'LIMIT_REACHED',
+  'too many client allotments are open for this session, or for the memory budget for clients: use fewer shared quotas in one client, or give the member a larger heap (--max-old-space-size)',
+)
 
 export class QuotaReplies {
   readonly #random: Random

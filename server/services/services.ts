@@ -2,10 +2,10 @@
  * The services that a member runs on top of its replica: quotas, pool maps, admission control and sessions. Production
  * and tests both assemble them here. It performs no I/O of its own, so the client's test cluster can bundle it.
  */
-import { createIntake, type Intake, type IntakeLimits } from '../intake/index.js'
+import { ClientMemory, createIntake, INTAKE_LIMITS, type Intake, type IntakeLimits, USE } from '../intake/index.js'
 import type { Clock, Disk, Random, Telemetry } from '../ports/index.js'
 import { createPublisher, type Publisher, type PublishLimits } from '../publish/index.js'
-import { createQuotas, type MemberQuotas } from '../quota/index.js'
+import { createQuotas, type MemberQuotas, type QuotasOptions } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
 import { createSessions, type SessionLimits, type Sessions } from '../session/index.js'
 
@@ -19,7 +19,9 @@ const QUOTA_RETURN_TIMEOUT_MS = 1_000
 export interface ServicesSettings {
   /** Maximum number of buckets across all per-key quotas. */
   readonly quotaKeysMax?: number | undefined
-  /** Overrides, for tests. */
+  /** The quota service's part of the heap. */
+  readonly quotaMemory?: Pick<QuotasOptions, 'takeBytesMax' | 'caches'> | undefined
+  /** Overrides. A server sets only `clientBytesMax`. */
   readonly intakeLimits?: Partial<IntakeLimits> | undefined
   readonly publishLimits?: Partial<PublishLimits> | undefined
   readonly sessionLimits?: Partial<SessionLimits> | undefined
@@ -47,14 +49,18 @@ export class Services {
     const { replica, clock, random, telemetry, disk, quotaKeysMax, intakeLimits = {}, publishLimits = {} } = options
     const shared = { replica, clock, random, telemetry }
     this.#options = options
+    const memory = new ClientMemory(intakeLimits.clientBytesMax ?? INTAKE_LIMITS.clientBytesMax)
     this.quotas = createQuotas({
       ...shared,
+      ...options.quotaMemory,
+      takeMemory: memory.sharedFor(USE.waitingTake),
+      allotmentMemory: memory.sharedFor(USE.allotment),
       ...(disk !== undefined && { keyFiles: { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) } }),
       ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }),
     })
     replica.awaitsKeys = () => this.quotas.awaitsKeys
     this.publisher = createPublisher({ ...shared, limits: publishLimits })
-    this.intake = createIntake({ ...shared, quotas: this.quotas, limits: intakeLimits })
+    this.intake = createIntake({ ...shared, quotas: this.quotas, memory, limits: intakeLimits })
   }
 
   /** Loads the persisted per-key buckets, and starts their first sync. Call once, after the replica has started. */

@@ -2,7 +2,8 @@
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { CLIENT_BYTES as B, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
-import { type HeapBudgets, heapBudgets } from '#server/member/heap-budgets.js'
+import { type HeapBudgets, heapBudgets, quotaCacheSizes } from '#server/member/heap-budgets.js'
+import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 import { table } from './markdown.js'
 
@@ -35,6 +36,7 @@ const clients =
 
 const SESSION = B.connection + B.session + NAME_BYTES
 const OPEN_REQUEST = B.connection + B.httpRequest + REQUEST_BYTES
+const TAKE = QUOTA_LIMITS.waitingTakeBytes + 32 * QUOTA_LIMITS.waitingBytesPerChar
 const { connectionsMax, waitingTakesShare } = HTTP_LIMITS
 
 const ROWS: readonly (readonly [string, Cell])[] = [
@@ -46,9 +48,21 @@ const ROWS: readonly (readonly [string, Cell])[] = [
   ['watches', clients(USE.watch, B.watch, SESSION_LIMITS.watchesMax)],
   ['waiting acquires on sessions', clients(USE.waitingAcquire, B.waitingAcquire, INTAKE_LIMITS.waitingMax)],
   ['waiting acquires over HTTP', clients(USE.waitingAcquire, OPEN_REQUEST, connectionsMax)],
-  ['waiting takes over HTTP', clients(USE.waitingTake, OPEN_REQUEST + B.poll, waitingTakesShare * connectionsMax)],
+  [
+    'waiting takes over HTTP',
+    clients(USE.waitingTake, OPEN_REQUEST + B.poll + TAKE, waitingTakesShare * connectionsMax),
+  ],
+  [
+    'waiting takes on sessions',
+    (budgets) =>
+      fitting(
+        (budgets.takes + budgets.clients * USE.waitingTake.share) / TAKE,
+        INTAKE_LIMITS.waitingTakesShare * INTAKE_LIMITS.waitingMax,
+      ),
+  ],
   ['**takes**', size('takes')],
-  ['**caches**', size('caches')],
+  ['**caches**, which hold:', size('caches')],
+  ['IDs of settles and resets', (budgets) => fitting(quotaCacheSizes(budgets).adjustmentIds, QUOTA_LIMITS.keyDedupMax)],
   ['**send buffers**', size('sendBuffers')],
 ]
 

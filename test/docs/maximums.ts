@@ -69,7 +69,7 @@ const CONCURRENCY = [
   ],
   ['page reads per session', count(INTAKE.pagesPerSessionMax)],
   ['history reads per member', count(INTAKE.historyReadsMax)],
-  ['waiting takes per member', count(QUOTA.waitingMax)],
+  ['takes that await the leader, per member', count(QUOTA.waitingMax)],
 ]
 
 const SLOW_READERS = [

@@ -1,7 +1,7 @@
 /** What happens when the memory budget for clients, or that for send buffers, is full. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { errorOfWire, OK, OP } from '@leasehold/protocol'
+import { encodeRequest, errorOfWire, OK, OP, OPERATIONS, QUEUED, type Reply, TAKE } from '@leasehold/protocol'
 import { CLIENT_BYTES, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { SendBuffers } from '#server/session/send-buffers.js'
 import t, { type Test } from '#tap'
@@ -32,6 +32,8 @@ async function start(t: Test, setup: AppSetup = {}) {
   const fillUpTo = (use: MemoryUse) => memory.add(use, use.share * BUDGET)
   return { ...served, memory, call, session, fillUpTo }
 }
+
+const problemOf = ({ code, fields }: Reply) => ({ code: errorOfWire(code), detail: fields[0] })
 
 const noRoom = (code: string, noun: string) => ({
   code,
@@ -73,6 +75,35 @@ t.test('waiting takes are rejected first, and lose their connections', async (t)
   t.ok((await session('1')).open)
 })
 
+t.test('waiting takes use their own budget, and then free room in that for clients', async (t) => {
+  const { call, session, memory, fillUpTo } = await start(t, { quotaMemory: { takeBytesMax: 1 } })
+  await call('PUT', '/v1/quotas/api', { perKey: true, bandwidths: [{ tokens: 1, perMs: 60_000 }] })
+  await call('POST', '/v1/quotas/api/take', { key: 'k' })
+  const open = await session('1')
+  const take = { mode: TAKE.all, items: [{ quota: 'api', key: 'k', cost: 1 }] }
+  const wait = () => open.send(OP.take, encodeRequest(OPERATIONS.take, { take, waitMs: HOUR_MS })).first
+  t.same([(await wait()).code, (await wait()).code], [QUEUED, QUEUED])
+  fillUpTo(USE.waitingTake)
+  t.match(problemOf(await wait()), {
+    code: 'LIMIT_REACHED',
+    detail: /memory budget for waiting takes .*--max-old-space-size/,
+  })
+  open.terminate()
+  await until(() => memory.bytes === USE.waitingTake.share * BUDGET)
+})
+
+t.test('without room, a session gets only one allotment', async (t) => {
+  const { call, session, memory, fillUpTo } = await start(t)
+  for (const name of 'ab') await call('PUT', `/v1/quotas/${name}`, { bandwidths: [{ tokens: 9, perMs: 1_000 }] })
+  const open = await session('1')
+  fillUpTo(USE.allotment)
+  const draw = (quota: string) => open.send(OP.draw, [quota, 1, 1, 0, 0, 0]).last
+  t.equal((await draw('a')).code, OK)
+  t.match(problemOf(await draw('b')), { code: 'LIMIT_REACHED', detail: /allotments .* memory budget for clients/ })
+  open.terminate()
+  await until(() => memory.bytes === USE.allotment.share * BUDGET)
+})
+
 t.test('waiting takes leave the last connections to others', async (t) => {
   const { call, session } = await start(t, { limits: { connectionsMax: 8 } })
   for (const id of '1234567') await session(id)
@@ -85,8 +116,9 @@ t.test('watches and waiting acquires are rejected', async (t) => {
   const open = await session('1')
   fillUpTo(USE.waitingAcquire)
   t.match(await call('GET', '/v1/watch'), noRoom('LIMIT_REACHED', 'watches'))
-  const { code, fields } = await open.send(OP.watch, ['', null]).last
-  t.match({ code: errorOfWire(code), detail: fields[0] }, noRoom('LIMIT_REACHED', 'watches'))
+  t.match(problemOf(await open.send(OP.watch, ['', null]).last), noRoom('LIMIT_REACHED', 'watches'))
+  const acquire = [1, 1, open.welcome.clusterMs, 'a', 's', 10_000, HOUR_MS, 0, 0, null]
+  t.match(problemOf(await open.send(OP.acquire, acquire).last), noRoom('LIMIT_REACHED', 'waiting acquires'))
   t.match(await call('PUT', '/v1/leases/a', { holder: 'h', waitMs: 1 }), noRoom('LIMIT_REACHED', 'waiting acquires'))
   t.match(await call('PUT', '/v1/leases/a', { holder: 'h' }), { status: 200 })
 })
@@ -107,9 +139,12 @@ t.test('a member without room for connections serves probes, renewals and releas
 })
 
 t.test('without room for requests in flight, renewals and releases go on', async (t) => {
-  const { call, fillUpTo } = await start(t)
+  const { call, fillUpTo, session } = await start(t)
   const { token } = await call('PUT', '/v1/leases/a', { holder: 'h', ttlMs: HOUR_MS })
+  const open = await session('1')
   fillUpTo(USE.write)
+  t.match(problemOf(await open.send(OP.get, ['a']).last), noRoom('OVERLOADED', 'takes and reads'))
+  t.equal((await open.send(OP.renew, ['a', token]).last).code, OK)
   t.match(await call('GET', '/v1/leases/a'), noRoom('OVERLOADED', 'takes and reads'))
   t.match(await call('PUT', '/v1/leases/b', { holder: 'h' }), noRoom('OVERLOADED', 'writes'))
   for (const path of ['renew', 'release'])

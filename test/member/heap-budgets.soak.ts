@@ -31,7 +31,11 @@ const limit = (detail: RegExp) => ({ code: 'LIMIT_REACHED', detail })
 const noRoomFor = (noun: string) => limit(new RegExp(`memory budget for clients has no room for more ${noun}`))
 const clients = (fill: fills.Fill, noun: string): Case => ({ fill, uses: ['clients'], rejection: noRoomFor(noun) })
 const connections = (fill: fills.Fill): Case => ({ ...clients(fill, 'connections'), blocks: 'connections' })
-const takes = (fill: fills.Fill): Case => ({ fill, uses: ['takes', 'caches'], rejection: limit(/memory budget/) })
+const takes = (fill: fills.Fill): Case => ({
+  fill,
+  uses: ['takes', 'clients', 'caches'],
+  rejection: limit(/memory budget for waiting takes/),
+})
 const state = (fill: fills.Fill): Case => ({
   fill,
   uses: ['state'],
@@ -73,9 +77,9 @@ const CASES: Readonly<Record<string, Case>> = {
   'slow readers': { fill: fills.slowReaders, uses: ['state', 'sendBuffers'], rejection: { code: 'closed' } },
   'key takes': takes(fills.keyTakes),
   'shared takes': takes(fills.sharedTakes),
-  'allowance takes': { ...takes(fills.allowanceTakes), uses: ['takes', 'caches', 'usage'] },
+  'allowance takes': { ...takes(fills.allowanceTakes), uses: ['takes', 'clients', 'caches', 'usage'] },
   'key caches': { fill: fills.keyCaches, uses: ['caches'], rejection: null },
-  allotments: { fill: fills.allotments, uses: ['caches', 'clients'], rejection: null },
+  allotments: { fill: fills.allotments, uses: ['clients'], rejection: limit(/too many client allotments/) },
   leases: state(fills.leases),
   'per-key quotas': state(fills.keyQuotas),
   'shared quotas': state(fills.sharedQuotas),

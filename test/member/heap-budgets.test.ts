@@ -2,8 +2,9 @@
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
-import { assertHeapBudgets, cacheSizes, connectionsOverMax, heapBudgets } from '#server/member/heap-budgets.js'
+import { assertHeapBudgets, connectionsOverMax, heapBudgets, quotaCacheSizes } from '#server/member/heap-budgets.js'
 import { PUBLISH_LIMITS } from '#server/publish/limits.js'
+import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 import t from '#tap'
 
@@ -30,7 +31,7 @@ t.test('budgets that do not fit are rejected', async (t) => {
 t.test('a heap below the smallest still gets usable budgets', async (t) => {
   const budgets = heapBudgets(32 * MIB)
   t.ok(new ClientMemory(budgets.clients).admits(USE.write, 3 * MIB), 'the largest frame is admitted')
-  t.ok(Object.values(cacheSizes(budgets)).every((entries) => entries >= 8))
+  t.ok(Object.values(quotaCacheSizes(budgets)).every((entries) => entries >= 8))
   t.ok(connectionsOverMax(budgets) >= 8)
 })
 
@@ -41,6 +42,8 @@ t.test('from 512 MiB on, each documented maximum fits', async (t) => {
     watches: [USE.watch, SESSION_LIMITS.watchesMax * (B.connection + B.httpRequest + 1_536)],
     'pool watches': [USE.watch, PUBLISH_LIMITS.watchesMax * B.watch],
     waiters: [USE.waitingAcquire, INTAKE_LIMITS.waitingMax * B.waitingAcquire],
+    'waiting takes': [USE.waitingTake, QUOTA_LIMITS.waitingMax * (QUOTA_LIMITS.waitingTakeBytes + 2_048)],
+    'takes in flight': [USE.query, QUOTA_LIMITS.waitingMax * (B.request + B.take + 1_024)],
     'requests in flight': [USE.write, INTAKE_LIMITS.inFlightMax * (B.request + 1_024)],
   }
   for (const mib of [512, 2_048, 4_096]) {
@@ -48,6 +51,7 @@ t.test('from 512 MiB on, each documented maximum fits', async (t) => {
     const memory = new ClientMemory(budgets.clients)
     const fallen = Object.entries(maximums).filter(([, [use, bytes]]) => !memory.admits(use, bytes))
     t.same(fallen, [], `${mib} MiB`)
+    t.equal(quotaCacheSizes(budgets).adjustmentIds, QUOTA_LIMITS.keyDedupMax)
     t.equal(connectionsOverMax(budgets), HTTP_LIMITS.connectionsOverMax)
     t.ok(budgets.sendBuffers >= SESSION_LIMITS.outBytesMax)
   }

@@ -25,15 +25,15 @@ interface Denial {
   readonly plan: string | null
 }
 
-const newKeyCounts = () =>
-  new WindowedCounts<string, Denial>(L.deniedKeyCounters, L.deniedKeysExactPerQuota, L.activityPeriods)
+const newKeyCounts = (counters: number) =>
+  new WindowedCounts<string, Denial>(counters, L.deniedKeysExactPerQuota, L.activityPeriods)
 
 export class QuotaActivity {
   readonly #hash: KeyHash
   readonly #madeOf: (quota: string) => number
   readonly #quotas = new Map<string, StepCounts>()
-  readonly #deniedKeys = newKeyCounts()
-  readonly #shadowDeniedKeys = newKeyCounts()
+  readonly #deniedKeys: WindowedCounts<string, Denial>
+  readonly #shadowDeniedKeys: WindowedCounts<string, Denial>
   /** The takes of one frame have the same time and usually the same quota and plan, so they share these. */
   #recent: { readonly quota: string; readonly atMs: number; readonly counts: StepCounts } | null = null
   #denial: Denial = { atMs: 0, plan: null }
@@ -46,7 +46,9 @@ export class QuotaActivity {
    * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created. All times
    * are on the monotonic clock.
    */
-  constructor(secret: Uint8Array, madeOf: (quota: string) => number = () => 0) {
+  constructor(secret: Uint8Array, madeOf: (quota: string) => number = () => 0, counters: number = L.deniedKeyCounters) {
+    this.#deniedKeys = newKeyCounts(counters)
+    this.#shadowDeniedKeys = newKeyCounts(counters)
     this.#madeOf = madeOf
     this.#hash = new KeyHash(secret)
   }

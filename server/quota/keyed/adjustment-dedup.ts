@@ -1,16 +1,21 @@
 /**
  * The IDs of executed adjustments, so that a repeated request is not executed twice. An ID is 53 bits of the hash of
- * quota, key and request token. IDs expire after `keyDedupMs`; beyond `keyDedupMax` the oldest are dropped.
+ * quota, key and request token. IDs expire after `keyDedupMs`; beyond the maximum the oldest are dropped.
  */
 import { QUOTA_LIMITS as L } from '../limits.js'
 
 export class AdjustmentDedup {
+  readonly #max: number
   /** Expiry time by ID, oldest first. */
   readonly #expiresMs = new Map<number, number>()
   /** IDs not yet replicated to other members. */
   #unsent: number[] = []
   /** IDs not yet written to disk. */
   #unsaved: number[] = []
+
+  constructor(max: number) {
+    this.#max = max
+  }
 
   get count(): number {
     return this.#expiresMs.size
@@ -39,7 +44,7 @@ export class AdjustmentDedup {
   /** Drops IDs that have expired or exceed the size limit. */
   sweep(nowMs: number): void {
     for (const [oldest, expiresMs] of this.#expiresMs) {
-      if (expiresMs > nowMs && this.#expiresMs.size <= L.keyDedupMax) break
+      if (expiresMs > nowMs && this.#expiresMs.size <= this.#max) break
       this.#expiresMs.delete(oldest)
     }
   }

@@ -2,12 +2,15 @@
 import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { QuotaCacheSizes } from '../memory.js'
 import { SpaceSaving } from '../top-keys/space-saving.js'
 import { KeyAccount, KeyedQuota } from './key-account.js'
 import type { BucketStore } from './store/bucket-store.js'
 
 /** How many accounts are examined to find one to evict. */
 const EVICTION_TRIES = 64
+/** How many are examined for each new account while there are more than the cache's size. */
+const TRIM_TRIES = 4
 
 /** Identifies an account within its quota. A key has one account for each plan that requests name. */
 const accountId = ({ key, plan }: { readonly key: string | null; readonly plan?: string | undefined }): string =>
@@ -15,6 +18,7 @@ const accountId = ({ key, plan }: { readonly key: string | null; readonly plan?:
 
 export class KeyAccounts {
   readonly #replica: Replica
+  readonly #sizes: QuotaCacheSizes
   readonly #quotas = new Map<string, KeyedQuota>()
   /** All accounts in eviction order: oldest first, with those that eviction skipped moved to the end. */
   readonly #accounts = new Set<KeyAccount>()
@@ -29,14 +33,15 @@ export class KeyAccounts {
   readonly #scheduleSend: () => void
 
   /** `scheduleSend` is called when there are tokens to return to the leader. */
-  constructor(replica: Replica, buckets: BucketStore, scheduleSend: () => void) {
+  constructor(replica: Replica, buckets: BucketStore, sizes: QuotaCacheSizes, scheduleSend: () => void) {
+    this.#sizes = sizes
     this.#replica = replica
     this.#scheduleSend = scheduleSend
     this.buckets = buckets
   }
 
   topKeys(nowMs: number): SpaceSaving {
-    this.#topKeys ??= new SpaceSaving(L.topKeyCounters, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
+    this.#topKeys ??= new SpaceSaving(this.#sizes.topKeys, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
     return this.#topKeys
   }
 
@@ -48,6 +53,7 @@ export class KeyAccounts {
       known.requestedMs = nowMs
       return known
     }
+    if (this.#accounts.size >= this.#sizes.keyAccounts) this.#trim(nowMs)
     if (this.#accounts.size >= L.keyAccountsMax && !this.#evict(nowMs)) return null
     const account = new KeyAccount(quota, item, nowMs)
     quota.accounts.set(accountId(item), account)
@@ -123,6 +129,17 @@ export class KeyAccounts {
     account.quota.accounts.delete(accountId(account))
     this.#accounts.delete(account)
     this.returning.delete(account)
+  }
+
+  /** Drops old accounts that only cache a rejection. The memory of the others is counted with their takes. */
+  #trim(nowMs: number): void {
+    let tries = 0
+    for (const account of this.#accounts) {
+      if (tries++ === TRIM_TRIES) return
+      const isUsed = account.waiting + account.free + account.unused > 0 || account.requestedMs === nowMs
+      if (!isUsed) this.#remove(account)
+      else if (this.#accounts.delete(account)) this.#accounts.add(account)
+    }
   }
 
   /** Evicts an account without waiting requests, preferably one without a cached rejection. False if none is found. */

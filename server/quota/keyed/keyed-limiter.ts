@@ -12,6 +12,7 @@ import {
 } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
 import { mayAnswerFrom } from '../freshness.js'
+import type { QuotaCacheSizes } from '../memory.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
 import type { RateStates } from '../rate-states.js'
@@ -34,6 +35,7 @@ export interface KeyedLimiterDeps extends KeyWaitersDeps {
   readonly secret: Uint8Array
   /** Maximum number of buckets, over all quotas. */
   readonly keysMax: number
+  readonly caches: QuotaCacheSizes
   /** Where buckets are persisted, or null to keep them only in memory. */
   readonly files: KeyFiles | null
   /** The member's requests that wait for tokens. */
@@ -56,10 +58,10 @@ export class KeyedLimiter {
   #closed = false
 
   constructor(deps: KeyedLimiterDeps) {
-    const { replica, clock, random, telemetry, keysMax, files, secret } = deps
-    const buckets = new BucketStore(keysMax, secret, () => replica.state.format)
+    const { replica, clock, random, telemetry, keysMax, files, secret, caches } = deps
+    const buckets = new BucketStore(keysMax, secret, () => replica.state.format, caches.adjustmentIds)
     this.#deps = deps
-    this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
+    this.#accounts = new KeyAccounts(replica, buckets, caches, () => this.scheduleSend())
     this.waiters = new KeyWaiters(deps, buckets, (nowMs) => this.#sync.start(nowMs))
     this.#requests = new LeaderRequests(replica, this.#accounts, this.waiters.queues, random)
     this.#adjustments = new AdjustmentForwarder(replica, buckets, this.waiters.queues)

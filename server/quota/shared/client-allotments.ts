@@ -4,6 +4,7 @@
  */
 
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { SharedMemory } from '../memory.js'
 
 /** The member's current allotment of a quota. */
 interface Parent {
@@ -26,9 +27,14 @@ export interface ClientAllotment {
 }
 
 export class ClientAllotments {
+  readonly #memory: SharedMemory
   readonly #bySession = new Map<object, Map<string, ClientAllotment>>()
   #lastId = 0
   #count = 0
+
+  constructor(memory: SharedMemory) {
+    this.#memory = memory
+  }
 
   /** The session's allotment of this quota, or null if it has none or it has expired. */
   find(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
@@ -41,12 +47,13 @@ export class ClientAllotments {
     return this.#bySession.get(session)?.get(quota)?.grantedMs ?? 0
   }
 
-  /** Opens an allotment, replacing an expired one. Returns null if there are too many. */
+  /** Opens an allotment, replacing an expired one. Returns null if there are too many. A session's first needs no room. */
   open(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
     const allotments = this.#bySession.get(session) ?? new Map<string, ClientAllotment>()
     const isNew = !allotments.has(name)
     if (isNew && (allotments.size >= L.allotmentsPerSessionMax || this.#count >= L.allotmentsMax)) return null
-    if (isNew) this.#count++
+    if (isNew && allotments.size > 0 && !this.#memory.hasRoom()) return null
+    if (isNew) this.#add(1)
     const counts = { granted: 0, spent: 0, returned: 0, grantedMs: 0 }
     const opened = { id: ++this.#lastId, parentId: allotmentId, ...counts, expired: false }
     allotments.set(name, opened)
@@ -56,7 +63,12 @@ export class ClientAllotments {
 
   /** Forgets a closed session. Its client may spend its tokens until they expire, but can no longer report them. */
   forget(session: object): void {
-    this.#count -= this.#bySession.get(session)?.size ?? 0
+    this.#add(-(this.#bySession.get(session)?.size ?? 0))
     this.#bySession.delete(session)
+  }
+
+  #add(count: number): void {
+    this.#count += count
+    this.#memory.add(count * L.allotmentBytes)
   }
 }

@@ -6,6 +6,7 @@ import type { TakeItem } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import { ChurnMap } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import { NO_SHARED_MEMORY, type SharedMemory } from '../memory.js'
 import type { Waiting } from '../quota-service.js'
 import type { QuotaReplies } from '../replies.js'
 import type { TakeRecipient } from './decision.js'
@@ -13,22 +14,29 @@ import type { Take } from './take.js'
 
 type Names = Pick<TakeItem, 'quota' | 'key'> & { readonly plan?: string | undefined }
 
-/** The heap that the waiting takes of a member may use, including those that it queues for its followers. */
+/**
+ * The heap that the waiting takes of a member may use, including those that it queues for its followers. Beyond its own
+ * `bytesMax`, it uses whatever room `shared` has.
+ */
 export class WaitingBudget {
   readonly bytesMax: number
+  readonly #shared: SharedMemory
   bytes = 0
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, shared = NO_SHARED_MEMORY) {
+    this.#shared = shared
     this.bytesMax = bytesMax
   }
 
   get isFull(): boolean {
-    return this.bytes >= this.bytesMax
+    return this.bytes >= this.bytesMax && !this.#shared.hasRoom()
   }
 
   /** Adds (1) or removes (-1) a take that uses `baseBytes` besides its names. */
   count(sign: 1 | -1, baseBytes: number, { quota, key, plan }: Names): void {
+    const before = Math.max(this.bytes, this.bytesMax)
     this.bytes += sign * (baseBytes + L.waitingBytesPerChar * (quota.length + (key?.length ?? 0) + (plan?.length ?? 0)))
+    this.#shared.add(Math.max(this.bytes, this.bytesMax) - before)
   }
 }
 

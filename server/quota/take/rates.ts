@@ -23,10 +23,12 @@ import type { KeyResult } from '../keyed/store/bucket-store.js'
 import type { KeyFiles } from '../keyed/store/persistence.js'
 import { isUndecided } from '../keyed/waiting/leader-queues.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { QuotaCacheSizes, SharedMemory } from '../memory.js'
 import { AWAITING, type Need, newTakeTokens, PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import { type RateStates, sharedRates } from '../rate-states.js'
 import { DEADLINE_PASSED, type QuotaReplies, SHUTTING_DOWN, TOO_MANY_WAITING, WAITING_BUDGET_USED } from '../replies.js'
 import { Account, refillWaitMs } from '../shared/account.js'
+import { ClientAllotments } from '../shared/client-allotments.js'
 import { SharedLimiter } from '../shared/shared-limiter.js'
 import type { TokenBalance } from '../shared/token-balance.js'
 import { pausedMsOf, suspensionOf } from '../suspensions.js'
@@ -55,6 +57,8 @@ export interface RatesDeps {
   /** See KeyedLimiterDeps. */
   readonly secret: Uint8Array
   readonly keysMax: number
+  readonly caches: QuotaCacheSizes
+  readonly allotmentMemory: SharedMemory
   readonly files: KeyFiles | null
 }
 
@@ -68,8 +72,11 @@ export class Rates {
 
   constructor(deps: RatesDeps) {
     this.#deps = deps
-    this.#dispenser = new Dispenser(deps.replies, deps.validator, (account, isCurrent) =>
-      this.#accountRates(account, isCurrent),
+    this.#dispenser = new Dispenser(
+      deps.replies,
+      deps.validator,
+      new ClientAllotments(deps.allotmentMemory),
+      (account, isCurrent) => this.#accountRates(account, isCurrent),
     )
     this.keyed = new KeyedLimiter({ ...deps, pending: this.#pending, onResults: (seq) => this.#handleKeyResults(seq) })
     this.shared = new SharedLimiter({

@@ -228,7 +228,7 @@ export const allotments: Fill = async (server) => {
     if (n % 128 === 0) session = server.session()
     return first(await session, OP.draw, [quotas[n % 128], 1, 1, 0, 0, 0])
   }
-  return repeat(1_024, add, 40_000)
+  return repeat(1_024, add)
 }
 
 /** Large writes from many sessions, which all arrive while the server is paused. */

@@ -58,7 +58,7 @@ export class BucketStore {
   #drainCursor = 0
   #random = 1
   /** IDs of executed adjustments, hashed with the same secret as the keys. */
-  readonly dedup = new AdjustmentDedup()
+  readonly dedup: AdjustmentDedup
   /** Number of buckets, over all quotas. */
   count = 0
   /** Number of buckets that have been evicted before they were full. */
@@ -67,7 +67,13 @@ export class BucketStore {
   copyVersion = 0
 
   /** `format` returns the cluster's active format, which decides what rows may contain. */
-  constructor(keysMax: number, secret: Uint8Array, format = (): number => FORMATS.max) {
+  constructor(
+    keysMax: number,
+    secret: Uint8Array,
+    format = (): number => FORMATS.max,
+    dedupMax: number = L.keyDedupMax,
+  ) {
+    this.dedup = new AdjustmentDedup(dedupMax)
     this.#format = format
     this.#keysMax = keysMax
     this.#hash = new SipHash(secret)
@@ -346,9 +352,11 @@ export class BucketStore {
     const segment = preferred !== undefined && preferred.count > 0 ? preferred : this.#anySegment()
     if (segment === null) return
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) >>> 0
+    // Neighboring cells would be a poor sample: evictions leave runs of the emptiest buckets. An odd stride visits all.
+    const stride = (this.#random >>> 16) | 1
     let [victim, soonestMs, tries] = [-1, Number.POSITIVE_INFINITY, EVICTION_SAMPLES]
     for (let step = 0; step < segment.cells && tries > 0; step++) {
-      const cell = (this.#random + step) & (segment.cells - 1)
+      const cell = (this.#random + step * stride) & (segment.cells - 1)
       if (!isOccupied(segment, cell)) continue
       tries--
       const expiresAtMs = segment.expiresAtMs(cell)
