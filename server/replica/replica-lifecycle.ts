@@ -82,6 +82,7 @@ export class ReplicaLifecycle implements Replica {
   #onRegistered: () => void = () => {}
   #closed: Promise<void> | null = null
   #warnedOfLateHold = false
+  #stepDownFailed = false
   /** Set by the owner of the quota service, which is created after the replica. */
   awaitsKeys: () => boolean = () => false
 
@@ -263,6 +264,12 @@ export class ReplicaLifecycle implements Replica {
   onTransfer(listener: () => void): () => void {
     this.#transferListeners.add(listener)
     return () => this.#transferListeners.delete(listener)
+  }
+  async stepDown(): Promise<void> {
+    // A second attempt would fail too, and delay the exit.
+    if (this.#stepDownFailed || !this.#log.transferLeadership(null)) return
+    await this.#applier.waitForStepDown(this.#clock.monotonicMs() + LOG_LIMITS.transferMsMax)
+    this.#stepDownFailed = this.#log.leading
   }
 
   readBarrier(): Promise<void> {
@@ -453,8 +460,7 @@ export class ReplicaLifecycle implements Replica {
     try {
       // A leadership transfer avoids an election timeout. Commands in flight complete through the new leader.
       const nowMs = this.#clock.monotonicMs()
-      const transferring = this.#log.transferLeadership(null)
-      if (transferring) await Promise.race([this.#applier.waitForStepDown(nowMs + LOG_LIMITS.transferMsMax), timeout])
+      await Promise.race([this.stepDown(), timeout])
       await Promise.race([this.#applier.drain(nowMs + REPLICA_LIMITS.drainMsMax), timeout])
       this.#ticks.stop()
       await Promise.race([this.#log.close().then(() => this.#store.close()), timeout])

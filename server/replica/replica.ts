@@ -127,6 +127,8 @@ export interface Replica {
   transferLeadership(member: string): boolean
   /** Called as `transferLeadership` starts. What the listener sends to the successor arrives before it takes over. */
   onTransfer(listener: () => void): () => void
+  /** For a member that is stopping. If it leads, transfers leadership, and resolves when that has ended or timed out. */
+  stepDown(): Promise<void>
   /** Resolves once a read of the state sees everything acknowledged before the call. */
   readBarrier(): Promise<void>
   /** This process's incarnation; null until it is registered. */

@@ -180,7 +180,9 @@ export class KeyedLimiter {
     this.#closed = true
     this.#firstSync.close()
     this.#sync.close(nowMs)
-    await this.#persistence.close(nowMs)
+    // No key is decided until another member leads, and writing many buckets takes longer than a request waits.
+    await this.#deps.replica.stepDown()
+    await this.#persistence.close(this.#deps.clock.monotonicMs())
   }
 
   /** Whether this member's buckets are the ones to charge. */

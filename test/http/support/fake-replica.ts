@@ -186,6 +186,7 @@ export class FakeReplica implements Replica {
   sendToPeer(): boolean {
     return false
   }
+  async stepDown(): Promise<void> {}
   onTransfer(): () => void {
     return () => {}
   }

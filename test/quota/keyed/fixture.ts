@@ -131,6 +131,7 @@ class FakeReplica implements Peering, Drawing {
   }
   /** Cumulative tokens drawn per quota. */
   readonly #drawnTotals = new Map<string, number>()
+  async stepDown(): Promise<void> {}
   onTransfer(): () => void {
     return () => {}
   }

@@ -79,7 +79,7 @@ for (const how of ['shutdown', 'transfer'])
     t.strictSame([await admits(old, 'empty', 20), await admits(old, 'nearly full', 8)], [true, true])
 
     if (how === 'shutdown') {
-      await old.services.quotas.close(clock.monotonicMs())
+      await cluster.until(old.services.quotas.close(clock.monotonicMs()))
       void old.replica.close()
     } else old.replica.transferLeadership(cluster.members.find((member) => member !== old)!.name)
     await cluster.advance(100)
