@@ -1,10 +1,8 @@
 /** Combines a limiter's response headers with those that earlier limiters set on the same response. */
 import type { Headers } from './decide.js'
 
-/** Captures the name and `t` of each RateLimit item that has no tokens left. */
-const EXHAUSTED = /(?:"([^"]*)")?;\s*r=0;\s*t=(\d+)/g
-/** Captures the quota in the name of an item for one of its limits. */
-const ONE_LIMIT = /^(.+):(?:\d+(?:ms|[smhd])|minute|hour|day|week|month)$/
+/** Captures the `t` of each RateLimit item that has no tokens left. */
+const EXHAUSTED = /;\s*r=0;\s*t=(\d+)/g
 
 /**
  * The headers to set. RateLimit and RateLimit-Policy are lists, and get more items. Retry-After becomes the longest
@@ -20,13 +18,7 @@ export function mergeHeaders(own: Headers, existing: (name: string) => unknown):
   })
 }
 
-/** The item of a single limit is skipped: its `t` is the time until it is whole again, not until its next token. */
-function refills(list: string): readonly string[] {
-  return [...list.matchAll(EXHAUSTED)].flatMap(([, name = '', seconds]) => {
-    const quota = ONE_LIMIT.exec(name)?.[1]
-    return quota !== undefined && list.includes(`"${quota}";`) ? [] : [seconds!]
-  })
-}
+const refills = (list: string): readonly string[] => [...list.matchAll(EXHAUSTED)].map(([, seconds]) => seconds!)
 
 function append(list: string, items: string): string {
   if (list === '') return items

@@ -1,6 +1,10 @@
 /**
  * Formats the RateLimit, RateLimit-Policy (IETF draft, structured fields) and Retry-After headers. Quota names contain
  * no characters that need escaping in a quoted string.
+ *
+ * Invariant: in a denial, Retry-After equals the `t` of the first item, and no item that lacks tokens has a later `t`.
+ * An item lacks tokens if it has none, or the denial lists it as exhausted. So a caller that obeys the items retries at
+ * the same time as one that obeys Retry-After.
  */
 import type { LimitState } from './limit-state.js'
 
@@ -15,7 +19,7 @@ export interface RateLimitState {
   readonly limit: number
   /** Time until the bucket is full again. */
   readonly resetMs: number
-  /** Time until more tokens are available; after a denial, enough for the denied request. */
+  /** Time until more tokens are available; after a denial, its `retryDelayMs`. */
   readonly nextMs?: number | undefined
   /** The time in which an empty bucket fills, if known. */
   readonly windowMs?: number | undefined
@@ -25,22 +29,45 @@ export interface RateLimitState {
 
 /**
  * The values of the RateLimit and RateLimit-Policy headers. The first item of each describes all limits together. One
- * item per limit follows, such as `"api:1m"` or `"api:month"`, whose `t` is the time until that limit is whole again.
- * They are omitted if a very long name would make them exceed HEADER_BYTES_MAX.
+ * item per limit follows, such as `"api:1m"` or `"api:month"`. Its `t` is the time until that limit is whole again, but
+ * no later than the first item's if it lacks tokens. They are omitted if a very long name would make them exceed
+ * HEADER_BYTES_MAX.
  */
 export function rateLimitHeaderValues(
   name: string,
   state: RateLimitState,
 ): { readonly rateLimit: string; readonly policy: string } {
-  const { limit, windowMs, limits = [] } = state
+  const { limit, windowMs, resetMs, nextMs = resetMs, limits = [] } = state
   const smallest = limits.find((one) => one.limit === limit && one.windowMs === windowMs)
   const first = { rateLimit: rateLimit(name, state), policy: policyItem(name, smallest ?? state) }
   let { rateLimit: states, policy: policies } = first
   for (const one of limits) {
-    states += `, ${rateLimit(`${name}:${one.name}`, one)}`
+    const untilMs = lacksTokens(one) ? Math.min(one.resetMs, nextMs) : one.resetMs
+    states += `, ${rateLimit(`${name}:${one.name}`, { remaining: one.remaining, resetMs: untilMs })}`
     policies += `, ${policyItem(`${name}:${one.name}`, one)}`
   }
   return states.length + policies.length <= HEADER_BYTES_MAX ? { rateLimit: states, policy: policies } : first
+}
+
+/**
+ * How long a denied caller must wait; at least 1 ms. The retry time of a pause or block covers only that, so it is
+ * extended until each limit that lacks tokens has more.
+ */
+export function retryDelayMs(denial: {
+  readonly retryAfterMs: number
+  readonly reason?: string | undefined
+  readonly limits?: readonly LimitState[] | undefined
+}): number {
+  const { retryAfterMs, reason, limits = [] } = denial
+  const lacking = reason === undefined ? [] : limits.filter(lacksTokens)
+  return Math.max(1, retryAfterMs, ...lacking.map(nextTokenMs))
+}
+
+const lacksTokens = ({ remaining, exhausted }: LimitState): boolean => exhausted || remaining < 1
+
+/** A bucket refills evenly, so its next token arrives before it is full by the refill time of all later ones. */
+function nextTokenMs({ kind, limit, remaining, windowMs, resetMs }: LimitState): number {
+  return kind === 'allowance' ? resetMs : Math.ceil(resetMs - ((limit - remaining - 1) * windowMs) / limit)
 }
 
 function policyItem(

@@ -9,6 +9,7 @@ import {
   type Exceeded,
   rateLimitHeaderValues,
   retryAfter,
+  retryDelayMs,
   type Taken,
 } from '@leasehold/protocol'
 import { corsHeaders } from './cors.js'
@@ -24,10 +25,11 @@ export function sendAdmitted(response: ServerResponse, quota: string, taken: Tak
 }
 
 export function sendDenied(response: ServerResponse, quota: string, exceeded: Exceeded): void {
-  const { retryAfterMs, reason } = exceeded
-  const { rateLimit, policy } = rateLimitHeaderValues(quota, { ...exceeded, nextMs: Math.max(1, retryAfterMs) })
+  const { reason } = exceeded
+  const nextMs = retryDelayMs(exceeded)
+  const { rateLimit, policy } = rateLimitHeaderValues(quota, { ...exceeded, nextMs })
   sendRejection(response, 'QUOTA_EXCEEDED', {
-    'Retry-After': retryAfter(retryAfterMs),
+    'Retry-After': retryAfter(nextMs),
     RateLimit: rateLimit,
     'RateLimit-Policy': policy,
     ...(reason !== undefined && { 'Leasehold-Reason': reason }),

@@ -8,6 +8,7 @@ import {
   ProtocolError,
   type RateLimitState,
   rateLimitHeaderValues,
+  retryDelayMs,
   TAKE,
   TAKE_AGE_MS_MAX,
   type TakeMode,
@@ -140,8 +141,8 @@ async function take(
       whenUnavailable,
     })
   }
-  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
-  const nextMs = Math.max(1, retryAfterMs)
+  const { detail, remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
+  const nextMs = retryDelayMs(decision.reply)
   setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
   const extra = {
     remaining,

@@ -24,7 +24,7 @@ claim('headers list every limit, and a 429 names the one that ran out', async (t
   const { send } = await setUp(cluster, { bandwidths: ['60/m'], allowances: ['100/day'] }, { cost: 60 })
   const { headers } = await cluster.until(send())
   t.equal(headers.get('ratelimit-policy'), '"q";q=60;w=60, "q:1m";q=60;w=60, "q:day";q=100;w=86400')
-  t.match(headers.get('ratelimit'), /^"q";r=0;t=1, "q:1m";r=0;t=60, "q:day";r=40;t=\d+$/)
+  t.match(headers.get('ratelimit'), /^"q";r=0;t=1, "q:1m";r=0;t=1, "q:day";r=40;t=\d+$/)
   await cluster.advance(60_000)
   const { detail, exhausted, limits } = (await (await cluster.until(send())).json()) as Problem
   t.equal(detail, 'the allowance of q for this day has 40 of 100 tokens left, too few for this request')
