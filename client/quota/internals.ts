@@ -1,5 +1,6 @@
 /** What the rest of the library needs from a `Quota` handle. It is kept under a symbol, out of the public API. */
 
+import type { LeaseholdError } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 import type { KeyQueues } from './key-queues.js'
 import type { Reservation } from './reservation.js'
@@ -24,6 +25,10 @@ export interface QuotaInternals {
   check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
   /** A `tryTake` that a `take` follows if it is denied, so that only the result of that one is counted. */
   tryBeforeTake?(tokens: number): TryTakeResult
+  /** Why the client has no connection, if that is because the cluster refuses it. */
+  refusal?(): LeaseholdError | null
+  /** Why the last draw failed, or null if it succeeded. */
+  drawError?(): LeaseholdError | null
   /** Adjusts only the key's rates. */
   adjust(key: string, tokens: number): Promise<unknown>
 }

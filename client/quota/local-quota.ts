@@ -80,6 +80,10 @@ export class LocalQuota {
     this.#waiters.serve(nowMs, this.#enforcePause(nowMs))
   }
 
+  get drawError(): LeaseholdError | null {
+    return this.#draws.failure?.error ?? null
+  }
+
   connectionLost(): void {
     this.#reconnect.start()
   }

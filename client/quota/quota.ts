@@ -53,6 +53,8 @@ export class Quota implements AsyncDisposable {
       refund: (key, tokens, plan, takenAtMs) =>
         deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),
       clocks: deps.clocks,
+      refusal: () => deps.connections.refusal,
+      drawError: () => this.#local.drawError,
       check: async (key, cost, plan, timeoutMs) =>
         sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs, isFollowed: true }),
       tryBeforeTake: (tokens) => this.#state.reporter.takes.withoutDenials(() => this.tryTake(tokens)),

@@ -11,6 +11,7 @@ import {
   rateLimit,
   rateLimitHeaderValues,
   retryAfter,
+  retryDelayMs,
   type SuspensionReason,
   type WhenUnavailable,
 } from '@leasehold/protocol'
@@ -44,6 +45,9 @@ export interface Limiter {
 
 /** What to do if the quota does not exist: pass the error to the framework, respond with 503, or allow the request. */
 export type WhenMissing = 'error' | 'deny' | 'allow'
+
+/** The same choices, if the cluster rejects the client's credential, or its role lacks `quota:take`. */
+export type WhenForbidden = WhenMissing
 
 /** Options of `rateLimitHook` and `rateLimitMiddleware`, and the basis of those of `rateLimitFetch`. */
 export interface RateLimitOptions<Request, Response = { readonly statusCode: number }>
@@ -82,6 +86,12 @@ export interface RateLimitOptions<Request, Response = { readonly statusCode: num
    * @defaultValue `'error'`
    */
   readonly whenMissing?: WhenMissing | undefined
+  /**
+   * What to do on `FORBIDDEN` or `UNAUTHENTICATED`. Set it if you fail open, or a missing permission disables the limit
+   * with only a warning.
+   * @defaultValue the value of `whenUnavailable`
+   */
+  readonly whenForbidden?: WhenForbidden | undefined
   /**
    * Custom body for 429 responses. An object is sent as JSON and a string as plain text, with the usual rate-limit
    * headers. If the function throws, the problem document is sent.
@@ -140,9 +150,24 @@ const JSON_TYPE = 'application/json; charset=utf-8'
 /** The conventional status of a request whose client has gone. It appears only in logs. */
 const CLIENT_CLOSED_REQUEST = 499
 const DEFAULT_RETRY_AFTER_MS = 1_000
+const NO_REPLY = new LeaseholdError('UNREACHABLE', null, { executed: 'no' })
 
 /** Codes of programming errors, which no retry can fix. */
 const PROGRAMMING_ERRORS: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
+const OUTAGE: ReadonlySet<ErrorCode> = new Set(['UNREACHABLE', 'NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
+/**
+ * Codes that never fail open. The first two last as long as the client does, and anyone who chooses keys, or sends
+ * enough requests, can cause the third.
+ */
+const NEVER_ALLOWED: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'WRONG_CLUSTER', 'LIMIT_REACHED'])
+/** For the body of a 503. Anyone can read that, so the error's own message goes only to the warning. */
+const CAUSES: Partial<Record<ErrorCode, string>> = {
+  UNAUTHENTICATED: "the cluster rejects this service's credential",
+  FORBIDDEN: 'this service lacks the permission quota:take',
+  QUOTA_NOT_FOUND: 'the quota does not exist',
+  WRONG_CLUSTER: "this service's endpoints belong to another cluster",
+  CLOSED: "this service's client is closed",
+}
 
 const OPTIONS: KnownOptions<AnyOptions> = {
   cost: true,
@@ -155,17 +180,19 @@ const OPTIONS: KnownOptions<AnyOptions> = {
   refund500: true,
   whenUnavailable: true,
   whenMissing: true,
+  whenForbidden: true,
   body: true,
 }
 const CHOICES = {
   withoutKey: ['share', 'pass', 'refuse'] satisfies WithoutKey[],
   whenMissing: ['error', 'deny', 'allow'] satisfies WhenMissing[],
+  whenForbidden: ['error', 'deny', 'allow'] satisfies WhenForbidden[],
 }
 
 /** Validates options at setup. An invalid one would otherwise fail only on a request, or go unnoticed. */
 export function checkOptions(options: AnyOptions): void {
   checkOptionNames(PROCESS_WARNINGS, 'a rate limit', options, OPTIONS)
-  for (const name of ['withoutKey', 'whenMissing'] as const) {
+  for (const name of ['withoutKey', 'whenMissing', 'whenForbidden'] as const) {
     const value = options[name]
     const choices: readonly string[] = CHOICES[name]
     if (value === undefined || choices.includes(value)) continue
@@ -208,10 +235,10 @@ function checkCount({ count, key, refund500 = false }: AnyOptions): void {
 export function rateLimitHeaders(name: string, admission: Admission): Headers {
   // Members before 0.4.0 report only `how`.
   if (admission.admitted && (admission.shadow || admission.how === 'shadow')) return NO_HEADERS
-  const nextMs = admission.admitted ? admission.nextMs : admission.retryAfterMs
+  const nextMs = admission.admitted ? admission.nextMs : retryDelayMs(admission)
   const values = rateLimitHeaderValues(name, { ...admission, nextMs })
   const headers = { ratelimit: values.rateLimit, 'ratelimit-policy': values.policy }
-  return admission.admitted ? headers : { ...headers, 'retry-after': retryAfter(admission.retryAfterMs) }
+  return admission.admitted ? headers : { ...headers, 'retry-after': retryAfter(nextMs!) }
 }
 
 /** Serializes a rejection. A 429 uses the `body` option if that yields a body; all else uses the problem document. */
@@ -230,7 +257,7 @@ export function serializeRejection<Request>(
 
 /**
  * Decides one request, synchronously if this process holds enough quota tokens. Throws or rejects with an error from
- * the application's callbacks, `INVALID_ARGUMENT`, `TOO_LARGE` or `QUOTA_NOT_FOUND`.
+ * the application's callbacks, `INVALID_ARGUMENT`, `TOO_LARGE`, or what `whenMissing` and `whenForbidden` pass on.
  */
 export function decide<Request>(
   limiter: Limiter,
@@ -276,7 +303,11 @@ function charge(
 ): Verdict | Promise<Verdict> {
   if (cost === 0) return PASSES
   const { wait } = options
-  const failed = (error: unknown) => handleError(name, options, error)
+  const failed = (error: unknown) => {
+    // A client that was refused waits before it connects again, and its requests time out meanwhile.
+    const isTimeout = error instanceof LeaseholdError && error.code === 'UNREACHABLE'
+    return handleError(name, options, (isTimeout && internalsOf(limiter.quota(name))?.refusal?.()) || error)
+  }
   if (key !== undefined) {
     const { withoutKey = 'share' } = options
     if (key === null && withoutKey === 'pass') return PASSES
@@ -290,7 +321,7 @@ function charge(
     const admitOptions = wait === undefined ? { timeout: DEFAULT_WAIT } : { wait, signal: disconnected() }
     if (options.count === undefined)
       return admitKey(admit, name, plan, admitOptions).then((admission) => verdictOf(name, admission), failed)
-    const quota = (limiter.quota(name) as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+    const quota = internalsOf(limiter.quota(name))
     if (quota === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
     const tracked = (options: WaitingAdmitOptions) => admitInFlight(quota, { key: bucket, cost }, options, admit)
     return admitKey(quota.clocks === undefined ? admit : tracked, name, plan, admitOptions).then((admission) => {
@@ -299,14 +330,32 @@ function charge(
     }, failed)
   }
   // tryTake() does not distinguish a closed client from an outage.
-  if (limiter.closed === true) return undecided(name, DEFAULT_RETRY_AFTER_MS)
+  if (limiter.closed === true) return undecided(name, 'CLOSED')
   const quota = limiter.quota(name)
   const tried = tryTake(quota, cost)
-  if (tried?.ok === true) return PASSES
+  if (tried?.ok === true) return tried.how === 'unavailable' ? failedOpen(name, options, quota) : PASSES
   if (tried?.reason === 'unavailable' && wait !== Number.POSITIVE_INFINITY)
-    return unavailable(name, options, tried.retryAfterMs)
+    return withoutDecision(name, options, outageCause(quota), tried.retryAfterMs)
   const takeOptions = wait === undefined ? { timeout: DEFAULT_WAIT } : { timeout: wait, signal: disconnected() }
-  return quota.take(cost, takeOptions).then(() => PASSES, failed)
+  return quota
+    .take(cost, takeOptions)
+    .then((taken) => (taken.how === 'unavailable' ? failedOpen(name, options, quota) : PASSES), failed)
+}
+
+type LimiterQuota = ReturnType<Limiter['quota']>
+
+const internalsOf = (quota: LimiterQuota) => (quota as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+
+/** Why a shared quota counts as unavailable, which it does after any error that is retryable. */
+function outageCause(quota: LimiterQuota): LeaseholdError {
+  const internals = internalsOf(quota)
+  return internals?.refusal?.() ?? internals?.drawError?.() ?? NO_REPLY
+}
+
+/** The quota's own `whenUnavailable` has admitted the request. Only `whenForbidden` can overrule that. */
+function failedOpen(name: string, { whenForbidden = 'allow' }: AnyOptions, quota: LimiterQuota): Verdict {
+  const cause = outageCause(quota)
+  return isForbidden(cause.code) ? withoutDecision(name, { whenForbidden }, cause, DEFAULT_RETRY_AFTER_MS) : PASSES
 }
 
 async function admitKey(
@@ -359,10 +408,9 @@ function endOf(
 }
 
 /** Returns null on a Leasehold error. The cached limit may be stale, so the caller then asks the cluster. */
-function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResult | null {
+function tryTake(quota: LimiterQuota, cost: number): TryTakeResult | null {
   try {
-    const internals = (quota as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
-    return internals?.tryBeforeTake?.(cost) ?? quota.tryTake(cost)
+    return internalsOf(quota)?.tryBeforeTake?.(cost) ?? quota.tryTake(cost)
   } catch (error) {
     if (error instanceof LeaseholdError) return null
     throw error
@@ -372,7 +420,7 @@ function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResu
 function toVerdict(name: string, admission: Admission): Verdict {
   const headers = rateLimitHeaders(name, admission)
   if (admission.admitted) return { passes: true, headers }
-  return exceeded(name, headers, admission.retryAfterMs, admission)
+  return exceeded(name, headers, retryDelayMs(admission), admission)
 }
 
 /**
@@ -383,12 +431,14 @@ function toVerdictWithoutPlan(name: string, admission: Admission): Verdict {
   const allowances = admission.limits?.filter(({ kind }) => kind === 'allowance') ?? []
   if (admission.admitted) return allowances.length > 0 ? PASSES : toVerdict(name, admission)
   if (admission.reason === undefined && allowances.some(({ exhausted }) => exhausted))
-    return undecided(name, DEFAULT_RETRY_AFTER_MS)
+    return undecided(name, 'INTERNAL', DEFAULT_RETRY_AFTER_MS, "the lookup of the request's plan failed")
   return toVerdict(name, admission)
 }
 
 const isProgrammingError = (error: unknown): boolean =>
   error instanceof LeaseholdError && !(error instanceof NeverAdmittedError) && PROGRAMMING_ERRORS.has(error.code)
+
+const isForbidden = (code: ErrorCode): boolean => code === 'FORBIDDEN' || code === 'UNAUTHENTICATED'
 
 /** Converts a failed take or admit into a verdict. Rethrows programming errors. */
 function handleError(name: string, options: AnyOptions, error: unknown): Verdict {
@@ -401,7 +451,7 @@ function handleError(name: string, options: AnyOptions, error: unknown): Verdict
   }
   if (isProgrammingError(error)) throw error
   if (error.code === 'ABORTED') return rejection('ABORTED', `the request was aborted while it waited for ${name}`, {})
-  const afterMs = error.retryAfterMs ?? DEFAULT_RETRY_AFTER_MS
+  const afterMs = Math.max(1, error.retryAfterMs ?? DEFAULT_RETRY_AFTER_MS)
   if (error.code === 'QUOTA_EXCEEDED') {
     const headers = {
       ratelimit: rateLimit(name, { remaining: 0, resetMs: afterMs }),
@@ -409,30 +459,34 @@ function handleError(name: string, options: AnyOptions, error: unknown): Verdict
     }
     return exceeded(name, headers, afterMs, error as Cause)
   }
-  if (error.code === 'QUOTA_NOT_FOUND') {
-    const { whenMissing = 'error' } = options
-    if (whenMissing === 'error') throw error
-    warn('quota', `does not exist: ${name}`)
-    return whenMissing === 'allow' ? PASSES : undecided(name, afterMs)
-  }
-  // These last as long as the client does, so `whenUnavailable: 'allow'` would disable the limit for good.
-  if (error.code === 'CLOSED' || error.code === 'WRONG_CLUSTER') return undecided(name, afterMs)
-  // Anyone who chooses keys, or sends enough requests, can cause this one.
-  if (error.code === 'LIMIT_REACHED') {
-    warn('quota', `cannot be used: ${error.message}`)
-    return undecided(name, afterMs)
-  }
-  if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN') warn('quota', `may not be used: ${error.message}`)
-  return unavailable(name, options, afterMs)
+  return withoutDecision(name, options, error, afterMs)
 }
 
-function unavailable(name: string, { whenUnavailable = 'deny' }: AnyOptions, afterMs: number): Verdict {
-  return whenUnavailable === 'allow' ? PASSES : undecided(name, afterMs)
+/** Applies the option that covers the error. Only an outage is reported as NO_QUORUM. */
+function withoutDecision(name: string, options: AnyOptions, error: LeaseholdError, afterMs: number): Verdict {
+  const { code, message } = error
+  const choice = choiceFor(code, options)
+  if (choice === 'error') throw error
+  if (code === 'QUOTA_NOT_FOUND') warn('quota', `does not exist: ${name}`)
+  else if (isForbidden(code)) warn('quota', `may not be used: ${message}`)
+  else if (code === 'LIMIT_REACHED') warn('quota', `cannot be used: ${message}`)
+  else if (!OUTAGE.has(code) && code !== 'CLOSED') warn('quota', `cannot be checked: ${name}: ${code}`)
+  return choice === 'allow' ? PASSES : undecided(name, OUTAGE.has(code) ? 'NO_QUORUM' : code, afterMs)
 }
 
-function undecided(name: string, afterMs: number): Verdict {
-  const detail = `cannot check the rate limit ${name} right now`
-  return rejection('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
+function choiceFor(code: ErrorCode, options: AnyOptions): WhenMissing {
+  const { whenUnavailable = 'deny', whenMissing = 'error', whenForbidden = whenUnavailable } = options
+  if (code === 'QUOTA_NOT_FOUND') return whenMissing
+  if (isForbidden(code)) return whenForbidden
+  return NEVER_ALLOWED.has(code) ? 'deny' : whenUnavailable
+}
+
+/** The status is 503 whatever the code, because the fault is not the caller's. */
+function undecided(name: string, code: ErrorCode, afterMs = DEFAULT_RETRY_AFTER_MS, cause = CAUSES[code]): Verdict {
+  const detail = `cannot check the rate limit ${name}${cause === undefined ? ' right now' : `: ${cause}`}`
+  const verdict = rejection(code, detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
+  const { status, retryable } = ERRORS.NO_QUORUM
+  return { ...verdict, status, body: { ...verdict.body, status, retryable } }
 }
 
 function exceeded(name: string, headers: Headers, afterMs: number, cause: Cause): Verdict {

@@ -6,6 +6,7 @@ export {
   type Problem,
   type RateLimitOptions,
   rateLimitHeaders,
+  type WhenForbidden,
   type WhenMissing,
 } from './decide.js'
 export { type FetchRateLimit, type FetchRateLimitOptions, type HonoContextLike, rateLimitFetch } from './fetch.js'

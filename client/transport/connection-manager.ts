@@ -8,7 +8,6 @@
  */
 
 import {
-  ERRORS,
   type ErrorCode,
   FIRST_REVISION,
   type Hello,
@@ -18,6 +17,7 @@ import {
   type Welcome,
   type WireReply,
 } from '@leasehold/protocol/core'
+import { LeaseholdError } from '../errors.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
 import { backoffMs, jitter } from '../util/backoff.js'
@@ -120,10 +120,10 @@ export interface ConnectionManagerDeps {
  *   idle     No connection. `connect()`: dialing, or backoff if an attempt has just failed.
  *   backoff  The timer fires: dialing, or idle if no connection is needed any more.
  *   dialing  The handshake completes: open. It fails, or the member belongs to another cluster: idle.
- *   open     The connection ends: idle. `failOver()` or an unanswered ping: leaving if there is another endpoint, or
- *            idle if no connection is needed. Overload, rebalancing, or a sole endpoint that fails: still open, while
- *            one spare connection is dialed. Under overload, a sole endpoint must first prove to have another member.
- *            A `LeaderFinder` hands over a connection: open on that one.
+ *   open     The connection ends: idle. `failOver()` or an unanswered ping: leaving if there is another endpoint or
+ *            the failover is urgent, or idle if no connection is needed. Overload, rebalancing, or a sole endpoint that
+ *            fails: still open, while one spare connection is dialed. Under overload, a sole endpoint must first prove
+ *            to have another member. A `LeaderFinder` hands over a connection: open on that one.
  *   leaving  The old connection only delivers replies while other endpoints are dialed, with backoff. A handshake
  *            completes: open on the new one, and the old one is dropped. All fail, or the silent member replies first:
  *            open on the old one. No connection is needed any more: idle. The old one ends: dialing or backoff.
@@ -220,6 +220,15 @@ export class ConnectionManager {
       this.#lastFailure ??
       (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not completed the handshake yet`)
     )
+  }
+
+  /** Why there is no connection, if that is because the cluster refuses this client. Null in an outage. */
+  get refusal(): LeaseholdError | null {
+    const { endpoints } = this.#deps
+    if (this.open) return null
+    if (endpoints.allInWrongCluster) return new LeaseholdError('WRONG_CLUSTER', this.#lastFailure, { executed: 'no' })
+    const refusal = endpoints.all.find((endpoint) => endpoint.refusal !== null)?.refusal
+    return refusal ? new LeaseholdError(refusal.code, refusal.detail, { executed: 'no' }) : null
   }
 
   /** The endpoint in use, or null. */
@@ -374,13 +383,14 @@ export class ConnectionManager {
   /**
    * Moves to another member because this one cannot serve: it is shutting down, has no quorum, or is silent. Requests
    * in flight may still be answered in the meantime. `leaderUrl` is the member's hint of where to go. Returns false if
-   * there is only one endpoint, in which case the connection stays in use for now.
+   * there is only one endpoint, in which case the connection stays in use for now. If it `isUrgent`, even a sole
+   * endpoint is dialed again at once.
    */
-  failOver(reason: string, leaderUrl: string | null = null): boolean {
+  failOver(reason: string, leaderUrl: string | null = null, isUrgent = false): boolean {
     if (this.#closed) return false
     const current = this.#current
     this.#unavailable ||= current !== null && !current.unresponsive
-    if (this.#deps.endpoints.count === 1) {
+    if (this.#deps.endpoints.count === 1 && !isUrgent) {
       this.#redialLater()
       this.#failOverToStandby()
       return false
@@ -481,9 +491,7 @@ export class ConnectionManager {
       this.#backoffTimer = null
       this.#stay()
     },
-    rejected: (code, detail) => {
-      if (!ERRORS[code].retryable) this.#deps.listener.rejected(code, detail)
-    },
+    rejected: (code, detail) => this.#deps.listener.rejected(code, detail),
     ended: (connection, reason) => this.#ended(connection, reason),
   }
 
@@ -511,6 +519,7 @@ export class ConnectionManager {
     this.#leaderUrl = welcome.leaderUrl
     this.#leaderFinder?.connected(connection.endpoint, welcome)
     connection.endpoint.wrongCluster = false
+    for (const endpoint of this.#deps.endpoints.all) endpoint.refusal = null
     this.#deps.stats.connection({ endpoint: connection.endpoint.url, state: 'open' })
     if (previous !== null) {
       previous.drop()

@@ -8,6 +8,7 @@ import {
   decodeRefused,
   decodeReplies,
   decodeWelcome,
+  ERRORS,
   type ErrorCode,
   encodeHello,
   errorOfWire,
@@ -22,7 +23,7 @@ import {
 } from '@leasehold/protocol/core'
 import type { Clocks, Timer } from '../time/clocks.js'
 import type { StallMeter } from '../time/stall-meter.js'
-import type { Endpoint } from './endpoints.js'
+import type { Endpoint, Refusal } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
 import { COSTLY_FAILOVER_SILENCE_MS, RoundTrips } from './round-trips.js'
 import type { Dial, Socket, SocketEvents } from './socket.js'
@@ -57,7 +58,7 @@ export interface ConnectionOwner {
   unresponsive(connection: Connection): void
   /** The member has sent something after `unresponsive`. */
   recovered(connection: Connection): void
-  /** The member rejected the session. `ended` follows. */
+  /** The member rejected the session, and would reject a retry too. `ended` follows. */
   rejected(code: ErrorCode, detail: string): void
   /** Called once, unless the connection was dropped or closed first. */
   ended(connection: Connection, reason: string): void
@@ -91,6 +92,7 @@ export class Connection {
   #pongMs = Number.NEGATIVE_INFINITY
   #helloSent = false
   #pinged = false
+  #refusal: Refusal | null = null
   #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
   #onClosed: (() => void) | null = null
@@ -126,7 +128,7 @@ export class Connection {
       message: (bytes) => (this.#adopter === null ? this.#message(bytes) : this.#adopter.message(bytes)),
       pong: () => (this.#adopter === null ? this.#pong() : this.#adopter.pong()),
       refused: (code, detail) => {
-        if (this.#state === 'dialing') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
+        if (this.#state === 'dialing') this.#refused(code, `${endpoint.url}: ${detail}`)
       },
       ended: (reason) => (this.#adopter === null ? this.#ended(reason) : this.#adopter.ended(reason)),
     })
@@ -292,8 +294,14 @@ export class Connection {
   }
 
   #rejected(rejection: { code: number; detail: string }): void {
-    this.#owner.rejected(errorOfWire(rejection.code), rejection.detail)
+    this.#refused(errorOfWire(rejection.code), rejection.detail)
     this.#fail(`${this.endpoint.url} refused the session: ${rejection.detail}`)
+  }
+
+  #refused(code: ErrorCode, detail: string): void {
+    if (ERRORS[code].retryable) return
+    this.#refusal = { code, detail }
+    this.#owner.rejected(code, detail)
   }
 
   #fail(reason: string): void {
@@ -308,6 +316,7 @@ export class Connection {
     this.#state = 'closed'
     this.#timer.cancel()
     this.#onClosed?.()
+    this.endpoint.refusal = this.#refusal
     if (!closing) this.#owner.ended(this, reason)
   }
 }

@@ -4,6 +4,7 @@
  * most once, and only to an endpoint that the application configured.
  */
 
+import type { ErrorCode } from '@leasehold/protocol/core'
 import { jitter } from '../util/backoff.js'
 
 /** An endpoint that failed is tried last for this long. */
@@ -18,6 +19,14 @@ export interface Endpoint {
   timedOut: boolean
   /** The last handshake there was with another cluster. */
   wrongCluster: boolean
+  /** Set if the last connection there was refused, and no handshake has succeeded anywhere since. */
+  refusal: Refusal | null
+}
+
+/** A member's rejection of this client that a retry would not change, such as that of a bad credential. */
+export interface Refusal {
+  readonly code: ErrorCode
+  readonly detail: string
 }
 
 export class Endpoints {
@@ -30,7 +39,13 @@ export class Endpoints {
   constructor(urls: readonly string[], seed: number) {
     const shuffled = [...new Set(urls)].map((url, i) => ({ url, rank: jitter(seed, i, 0) }))
     shuffled.sort((a, b) => a.rank - b.rank)
-    this.all = shuffled.map(({ url }) => ({ url, failedMs: -Infinity, timedOut: false, wrongCluster: false }))
+    this.all = shuffled.map(({ url }) => ({
+      url,
+      failedMs: -Infinity,
+      timedOut: false,
+      wrongCluster: false,
+      refusal: null,
+    }))
   }
 
   get count(): number {

@@ -116,6 +116,7 @@ const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
   wait: _,
   whenUnavailable: _,
   whenMissing: _,
+  whenForbidden: _,
   count: _,
   refund500: _,
   body: _,
