@@ -353,7 +353,9 @@ export class PendingCalls implements CallTable {
       this.#fail(call, this.errorOf(call))
       return
     }
-    if (FAILOVER_CODES.has(code) && this.#deps.connections.failOver(detail)) {
+    // An HTTP request may be waiting for these. Other calls can afford to stay, so that a cancel still reaches the member.
+    const isUrgent = code === 'SHUTTING_DOWN' && (call.op === OP.take || call.op === OP.draw)
+    if (FAILOVER_CODES.has(code) && this.#deps.connections.failOver(detail, null, isUrgent)) {
       this.#strand(call)
       return
     }
