@@ -385,7 +385,8 @@ class MiddlewareTest(AllowanceCase):
         app = self.limit(self.member.url, plan=fail, cost=10, when_unavailable="allow")
         with self.assertLogs("leasehold"):
             self.assertEqual(get(app)[:2], (200, {"content-type": "text/plain"}))
-        self.assertEqual(get(app)[0], 503)
+        status, _, body = get(app)
+        self.assertEqual((status, json.loads(body)["code"]), (503, "INTERNAL"))
 
     def test_a_timeout_is_refunded_only_if_the_request_was_rejected(self):
         self.detect_no_stalls()

@@ -5,6 +5,8 @@ import functools
 import json
 import logging
 import math
+import random
+import re
 import signal
 import time
 import uuid
@@ -233,7 +235,7 @@ class OutageTest(MiddlewareCase):
         app = self.limit(url=stub.url, when_unavailable="deny")
         get(app, "192.0.2.1")  # It shows that the quota has no allowances, so there is nothing to refund.
         stub.handle, stub.requests = lambda request: None, []
-        for requests in (2, 3, 4):
+        for requests in (6, 9, 12):  # Each take is sent three times.
             self.assertEqual({(one[0], one[1]["retry-after"]) for one in (get(app) for _ in range(50))}, {(503, "1")})
             self.assertEqual(len(stub.requests), requests)
             now[0] += 2.1
@@ -266,6 +268,92 @@ class OutageTest(MiddlewareCase):
         denied = response(429, {"code": "QUOTA_EXCEEDED", "retryAfterMs": 60_000})
         stub = Stub(self, lambda request: full if b"waitMs" in request else denied)
         self.assertEqual(get(self.limit(url=stub.url, wait=1, when_unavailable="allow"))[0], 429)
+
+    def test_a_refusal_has_its_own_code_and_option(self):
+        for status, code in ((403, "FORBIDDEN"), (401, "UNAUTHENTICATED")):
+            stub = Stub(self, mock.Mock(return_value=problem(status, code, detail="the principal app")))
+            with self.assertLogs("leasehold") as logs:
+                status, headers, body = get(self.limit(url=stub.url))
+            self.assertEqual((status, headers["retry-after"], json.loads(body)["code"]), (503, "1", code))
+            self.assertEqual((json.loads(body)["status"], b"principal" in body), (503, False))
+            self.assertIn("the principal app", logs.output[0])
+            for unavailable, forbidden, status in (
+                ("allow", None, 200),
+                ("allow", "deny", 503),
+                ("deny", "allow", 200),
+            ):
+                app = self.limit(url=stub.url, when_unavailable=unavailable, when_forbidden=forbidden)
+                self.assertEqual([get(app)[0] for _ in range(3)], [status] * 3)
+            self.fails(code, get, self.limit(url=stub.url, when_unavailable="allow", when_forbidden="error"))
+
+    def test_only_an_outage_is_reported_as_one(self):
+        for status, code, expected in (
+            (404, "QUOTA_NOT_FOUND", "QUOTA_NOT_FOUND"),
+            (421, "WRONG_CLUSTER", "WRONG_CLUSTER"),
+            (503, "LIMIT_REACHED", "LIMIT_REACHED"),
+            (503, "OVERLOADED", "OVERLOADED"),
+            (503, "NO_QUORUM", "NO_QUORUM"),
+        ):
+            stub = Stub(self, mock.Mock(return_value=problem(status, code, retryAfterMs=60_000)))
+            status, _, body = get(self.limit(url=stub.url, when_missing="deny", when_forbidden="allow"))
+            self.assertEqual((status, json.loads(body)["code"]), (503, expected))
+
+
+class RestartTest(MiddlewareCase):
+    def test_a_member_that_stops_under_a_request_costs_no_backoff(self):
+        sleep = self.enter(mock.patch("leasehold._stalls.StallMeter.sleep"))
+        stopping = problem(503, "SHUTTING_DOWN", "Connection: close\r\n", retryAfterMs=60_000)
+        self.define(f"{self.name}-shared", tokens=100, perKey=False)
+        self.define(f"{self.name}-keyed", tokens=100)
+        self.define(f"{self.name}-billed", tokens=100, allowances=[{"tokens": 100, "per": "month"}])
+        for kind, options in (("shared", {"key": None}), ("keyed", {}), ("billed", {})):
+            for endpoints in (1, 3):
+                replies = []
+
+                def handle(request, replies=replies):
+                    return replies.pop() if replies else forward(self.member, request)
+
+                url = ",".join(Stub(self, handle).url for _ in range(endpoints))
+                app = self.limit(url=url, name=f"{self.name}-{kind}", when_unavailable="deny", **options)
+                for script in ([None], [stopping], [None, None], [None, stopping], [stopping, None], [stopping] * 2):
+                    replies += script
+                    self.assertEqual((get(app)[0], replies), (200, []), (kind, endpoints, script))
+        sleep.assert_not_called()
+
+    def test_a_repeated_take_charges_an_allowance_once(self):
+        self.define(self.name, allowances=[{"tokens": 100, "per": "month"}])
+
+        def handle(request):
+            reply = forward(self.member, request)
+            return reply if len(stub.requests) > 1 else None
+
+        stub = Stub(self, handle)
+        self.assertIn(':month";r=99;', get(self.limit(url=stub.url, when_unavailable="deny"))[1]["ratelimit"])
+
+
+class HeaderTest(MiddlewareCase):
+    def test_retry_after_is_the_latest_reset_of_an_empty_item(self):
+        """It holds for each response by itself, so the time between requests does not matter."""
+        denials = 0
+        for seed in range(12):
+            draw, app = random.Random(seed), hello
+            for level in ("inner", "outer"):
+                name, shared = f"{self.name}-{seed}-{level}", draw.random() < 0.25
+                hours = draw.choice([[1], [1, 24], [2, 5]])
+                spec = {"bandwidths": [{"tokens": draw.randint(2, 5), "perMs": one * 3600_000} for one in hours]}
+                if not shared and draw.random() < 0.5:
+                    spec["allowances"] = [{"tokens": draw.randint(2, 5), "per": "month"}]
+                self.member.api("PUT", f"/v1/quotas/{name}", perKey=not shared, **spec)
+                app = self.limit(app, name=name, when_unavailable="deny", **({"key": None} if shared else {}))
+            for step in range(8):
+                if step == 6:
+                    self.connect(self.member.url).quota(name).pause(600)
+                status, headers, _ = get(app)
+                if status == 429:
+                    denials += 1
+                    resets = map(int, re.findall(r";r=0;t=(\d+)", headers["ratelimit"]))
+                    self.assertEqual(max(resets), int(headers["retry-after"]), (seed, step, headers))
+        self.assertGreater(denials, 30)
 
 
 class AsgiTest(MiddlewareCase):

@@ -107,7 +107,7 @@ class TransportTest(Case):
         stub = Stub(self, lambda request: problem(503, "NO_QUORUM"))
         client = self.connect(stub.url, timeout=600)
         client._transport._state.budget = 0.0
-        with mock.patch("time.sleep"), mock.patch("time.monotonic", lambda now=time.monotonic(): now):
+        with mock.patch("time.sleep"), mock.patch("time.monotonic", return_value=time.monotonic()):
             self.fails("NO_QUORUM", client.quota(self.name).try_take)
         self.assertEqual(len(stub.requests), 2)
 

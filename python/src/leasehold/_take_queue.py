@@ -7,11 +7,16 @@ limited to one take per round trip, or per turn, while a Node.js client draws fo
 A take that an allowance denies may have to wait for weeks, so it moves to a queue for its plan and cost, and lets
 smaller takes pass.
 
+An outage is a run of failed attempts by a queue's first take, without a response in between. If the quota fails open, a
+take may leave the queue once that has lasted for its `timeout`: see `InOutage`. Only a failed attempt ends such a take,
+so a long wait at a healthy member never does.
+
 Invariant: a queue exists while it has takes, and whoever changes its first take wakes the new one.
 """
 
 from __future__ import annotations
 
+import copy
 import math
 import time
 import uuid
@@ -19,11 +24,12 @@ import weakref
 from collections import OrderedDict
 from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
+from typing import Literal
 
 from ._runtime import Runtime, Wakeup, lock
 from ._take_request import TakeRequest, refund
 from ._takes import TOKENS_MAX, Admission, Take
-from ._transport import Transport, jitter
+from ._transport import OUTAGE, Transport, jitter
 from .errors import InvalidArgumentError, LeaseholdError
 
 _POLLS_PER_SECOND = 50
@@ -31,12 +37,22 @@ _UPGRADE_CHECK_INTERVAL = 10.0
 _TURN = 0.05  # A batch waits for at most this much refill, which is also the most that its canceled takes can waste.
 _BATCH_WAIT_MAX = 5.0
 
+InOutage = Literal["wait", "raise_if_new", "raise"]
+"""What a take does in an outage if its quota fails open. It is new until a member responds to it or to a take ahead."""
+
 
 @dataclass(eq=False)
 class _Waiter:
     take: Take
     deadline: float
     wakeup: Wakeup
+    in_outage: InOutage
+    timeout: float
+    joined_at: float = 0.0
+    responses: int = 0
+    """Those of its queue when it joined."""
+    outage: LeaseholdError | None = None
+    """The error that ends its wait."""
     in_batch: bool = False
     """A request for its tokens is in flight, so it stays even if its wait has ended."""
     admission: Admission | None = None
@@ -52,6 +68,32 @@ class _Queue:
     plan: str | None = None
     turn: int = 0
     """The tokens to wait for at once. 0 for a key, whose takes are served by age and not in turns."""
+    responses: int = 0
+    failing_since: float | None = None
+
+    def answered(self) -> None:
+        with lock():
+            self.responses, self.failing_since = self.responses + 1, None
+
+    def failed(self, error: LeaseholdError, since: float, fails_open: bool) -> None:
+        """Ends the waits that the outage has outlasted. An overload is no outage, or a flood could lift the limit."""
+        with lock():
+            if error.code not in OUTAGE:
+                self.failing_since = None
+                return
+            if self.failing_since is None:
+                self.failing_since = since
+            now = time.monotonic()
+            for waiter in self.waiters if fails_open else ():
+                lasted = now - max(self.failing_since, waiter.joined_at)
+                if self.may_give_up(waiter) and lasted >= waiter.timeout and waiter.outage is None:
+                    waiter.outage = copy.copy(error)
+                    waiter.outage.executed = "unknown" if waiter.in_batch else "no"
+                    waiter.wakeup.set()
+
+    def may_give_up(self, waiter: _Waiter) -> bool:
+        is_new = waiter.responses == self.responses
+        return waiter.in_outage == "raise" or (waiter.in_outage == "raise_if_new" and is_new)
 
     def learn(self, take: Take, admission: Admission | None) -> None:
         self.plan, self.spare, self.turn = take.plan, 0, 0
@@ -91,13 +133,16 @@ _states: weakref.WeakKeyDictionary[Runtime, _ClientState] = weakref.WeakKeyDicti
 
 
 class WaitingTake:
-    """One take with a wait. `timeout` bounds its requests beyond that wait."""
+    """One take with a wait. `timeout` bounds its requests beyond that wait. It is the `Observer` of those requests."""
 
-    def __init__(self, transport: Transport, name: str, take: Take, wait: float, timeout: float) -> None:
+    def __init__(
+        self, transport: Transport, name: str, take: Take, wait: float, timeout: float, in_outage: InOutage
+    ) -> None:
         self._transport, self._name, self._timeout = transport, name, timeout
         self._request = self._new_request(take)
         runtime, self._since = transport.runtime, time.monotonic()
-        self._waiter = _Waiter(take, self._since + wait, runtime.wakeup())
+        self._waiter = _Waiter(take, self._since + wait, runtime.wakeup(), in_outage, timeout)
+        self._queue = _Queue()
         # A take on an event loop that has stopped must not hold up those on another.
         self._key_target = name, take.key, runtime.loop()
         self._target: Hashable = self._key_target
@@ -111,6 +156,8 @@ class WaitingTake:
                 admission = await self._wait_in_queue()
                 if admission is not None and self._moves(admission):
                     self._leave()
+                    if self._waiter.in_outage == "raise_if_new":
+                        self._waiter.in_outage = "wait"
                     self._target = self._key_target, self._waiter.take.plan, self._waiter.take.cost
                     admission = await self._wait_in_queue()
             finally:
@@ -128,12 +175,35 @@ class WaitingTake:
             self._refund_share(self._waiter)
         self._request.abandon()
 
+    def answered(self) -> None:
+        self._queue.answered()
+        self._waiter.outage = None
+
+    def failed(self, error: LeaseholdError, since: float) -> None:
+        self._queue.failed(error, since, self._transport.fails_open.get(self._name, False))
+        if self._waiter.outage is not None:
+            raise error
+
+    def why_waiting(self) -> str | None:
+        fails_open = self._transport.fails_open.get(self._name)
+        if self._waiter.deadline < math.inf or self._queue.failing_since is None:
+            return "until its wait ends"
+        if fails_open and self._queue.may_give_up(self._waiter):
+            return None
+        if fails_open is None:
+            why = "no member has reported the quota's whenUnavailable to this client yet"
+        elif fails_open:
+            why = "the take was queued before the outage, or has wait=inf"
+        else:
+            why = 'the quota\'s whenUnavailable is "deny"'
+        return f"until the outage ends, because {why}; pass a finite wait to limit that"
+
     def _refund_share(self, waiter: _Waiter) -> None:
         if waiter.abandoned and waiter.admission is not None:
             refund(self._transport, [(self._name, waiter.take)], waiter.admission)
 
     def _new_request(self, take: Take) -> TakeRequest:
-        return TakeRequest(self._transport, [(self._name, take)])
+        return TakeRequest(self._transport, [(self._name, take)], observer=self)
 
     def _is_final(self, admission: Admission) -> bool:
         """No window admits a cost above an allowance. Only an operator could, so a wait might never end."""
@@ -148,12 +218,15 @@ class WaitingTake:
     async def _wait_in_queue(self) -> Admission | None:
         waiter = self._waiter
         with lock():
-            queue = self._state.queues.setdefault(self._target, _Queue())
+            queue = self._queue = self._state.queues.setdefault(self._target, _Queue())
+            waiter.joined_at, waiter.responses = time.monotonic(), queue.responses
             queue.waiters[waiter] = None
         while True:
             with lock():
                 if waiter.admission is not None:
                     return waiter.admission
+                if waiter.outage is not None and not waiter.in_batch:
+                    raise waiter.outage
                 if queue.first is waiter and not waiter.in_batch:
                     break
                 left = math.inf if waiter.in_batch else waiter.deadline - time.monotonic()
@@ -164,6 +237,8 @@ class WaitingTake:
         if waiter.take.key is None:
             self._since = time.monotonic()  # A backlog must not keep this client ahead of the others.
         if not (admission := await self._take_batch(queue)):
+            if waiter.outage is not None:
+                raise waiter.outage
             queue.learn(waiter.take, admission := await self._wait_at_member())
         return admission
 
@@ -180,7 +255,7 @@ class WaitingTake:
     async def _take_batch(self, queue: _Queue) -> Admission | None:
         """Takes for this take and the next ones in one request. Returns None if that admits nothing."""
         turn = 0 if self._polling else queue.turn
-        if len(queue.waiters) > 1 and max(queue.spare, turn) > self._waiter.take.cost:
+        if len(queue.waiters) > 1 and queue.failing_since is None and max(queue.spare, turn) > self._waiter.take.cost:
             if turn > queue.spare:
                 await self._send_batch(queue, turn, waits=True)
             else:
@@ -260,7 +335,8 @@ class WaitingTake:
         try:
             return await self._send(self._request)
         except LeaseholdError as error:
-            if not error.retryable or (left := self._waiter.deadline - time.monotonic()) <= 0:
+            left = self._waiter.deadline - time.monotonic()
+            if not error.retryable or left <= 0 or self._waiter.outage is not None:
                 raise
             await self._transport.runtime.sleep(min(left, jitter.uniform(0.1, 1.0)))
             return None

@@ -16,8 +16,9 @@ from dataclasses import replace
 from typing import Any
 
 from ._config import path_of
+from ._runtime import lock
 from ._takes import Admission, Take, admission_of, settle_body
-from ._transport import Call, Reply, Transport
+from ._transport import Call, Observer, Reply, Transport
 from .errors import LeaseholdError
 
 Item = tuple[str, Take]
@@ -30,8 +31,10 @@ _REFUND_TIMEOUT = 5.0
 class TakeRequest:
     """`many` selects the route for several quotas."""
 
-    def __init__(self, transport: Transport, items: Sequence[Item], many: bool = False) -> None:
-        self._transport, self._items = transport, items
+    def __init__(
+        self, transport: Transport, items: Sequence[Item], many: bool = False, observer: Observer | None = None
+    ) -> None:
+        self._transport, self._items, self._observer = transport, items, observer
         self._names = tuple(name for name, _ in items)
         self._key = uuid.uuid4().hex
         self._body = (
@@ -42,12 +45,13 @@ class TakeRequest:
         self._admission: Admission | None = None
         """Set once the outcome is known."""
 
-    async def send(self, timeout: float, repeat: bool = False) -> Admission:
+    async def send(self, timeout: float, repeat: bool = False, repeats_if_cut: int = 0) -> Admission:
         """Does not wait for tokens. With `repeat`, it is retried even if that may charge it twice."""
         until = time.monotonic() + timeout
         while True:
             counted = self._transport.counted.get(self._names)
             call = self._prepare(repeatable=repeat or counted is True, logged=counted is True)
+            call.repeats_if_cut = repeats_if_cut
             try:
                 reply = await self._transport.send(call, timeout)
             except LeaseholdError as error:
@@ -70,6 +74,7 @@ class TakeRequest:
 
     def abandon(self) -> None:
         """Refunds the take in the background, if it was counted. Idempotent."""
+        self._observer = None
         if self._admission is not None and self._admission._failed_open:
             self._admission, self._call.maybe_executed = None, True  # It may still commit.
         if self._admission is not None:
@@ -79,11 +84,13 @@ class TakeRequest:
 
     def _prepare(self, **options: Any) -> Call:
         last, headers = self._call, {"Idempotency-Key": self._key}
-        self._call = Call("POST", last.path, self._body, headers, last.expect, **options)
+        self._call = Call("POST", last.path, self._body, headers, last.expect, observer=self._observer, **options)
         self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
         return self._call
 
     def _decide(self, reply: Reply) -> Admission:
+        if len(self._names) == 1:
+            self._remember_setting(reply)
         if reply.code not in (None, "QUOTA_EXCEEDED"):
             error = reply.error()
             error.executed = "unknown" if self._call.maybe_executed else "no"
@@ -98,6 +105,19 @@ class TakeRequest:
         if len(known) >= _KNOWN_QUOTAS_MAX and self._names not in known:
             known.clear()
         known[self._names] = counted
+
+    def _remember_setting(self, reply: Reply) -> None:
+        """Members up to 0.4.0 do not send `whenUnavailable`, and show it only by failing open."""
+        known, name = self._transport.fails_open, self._names[0]
+        setting = "allow" if reply.body.get("how") == "unavailable" else reply.body.get("whenUnavailable")
+        with lock():
+            if reply.code == "QUOTA_NOT_FOUND":
+                known.pop(name, None)
+            elif setting is not None:
+                known[name] = setting == "allow"
+                known.move_to_end(name)
+                if len(known) > _KNOWN_QUOTAS_MAX:
+                    known.popitem(last=False)
 
     async def _may_repeat(self, until: float) -> bool:
         try:

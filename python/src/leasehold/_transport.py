@@ -8,10 +8,10 @@ import os
 import random
 import socket
 import time
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 from ._clock import Clock
 from ._config import Endpoint, Secrets, log
@@ -37,14 +37,28 @@ _IDLE_CONNECTIONS_MAX = 64
 _UNANSWERED_MAX = 3
 _LATE_WAIT = 0.1  # How often a thread that waits for a late response checks whether it is still needed.
 _ATTEMPT_MAX = 65535
+REDIALS_MAX = 2  # The immediate retries after a member has stopped. One endpoint may lead to several members.
 _CLEANUPS_MAX = 4096
-_OUTAGE = frozenset({"UNREACHABLE", "NO_QUORUM", "SHUTTING_DOWN"})
-_FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
+OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
+_FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
 
 
 def backoff_max(failures: int, persistent: bool) -> float:
     """No lease expires for 1 s after an election, so persistent calls retry at least that often."""
     return min(1.0 if persistent else 2.0, 0.05 * 2.0 ** min(failures - 1, 16))
+
+
+class Observer(Protocol):
+    """Learns the outcome of each attempt of a call."""
+
+    def answered(self) -> None:
+        """A member has responded with a status below 500."""
+
+    def failed(self, error: LeaseholdError, since: float) -> None:
+        """`since` is the `time.monotonic()` from which the member was failing. Raising the error ends the call."""
+
+    def why_waiting(self) -> str | None:
+        """For the warning about a wait that goes on through an outage. None if the outage is about to end the wait."""
 
 
 @dataclass
@@ -59,6 +73,8 @@ class Call:
     """The integer fields that a successful response must have."""
     repeatable: bool = True
     """False if it must not be sent again once it may have been executed."""
+    repeats_if_cut: int = 0
+    """How often it is sent again anyway if its connection closes without a response, as when a member stops."""
     persistent: bool = False
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     patience: float = 1.0
@@ -80,6 +96,7 @@ class Call:
     attempts: int | None = None
     """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
     maybe_executed: bool = False
+    observer: Observer | None = None
     on_success: Callable[[], None] | None = None
     """For `clean_up`, which may succeed after its caller has left."""
     on_late_success: Callable[[Reply], None] | None = None
@@ -155,6 +172,13 @@ class _Sending:
     """The last attempt got no response in time."""
     retried_at: float | None = None
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
+    cuts: int = 0
+    """The attempts whose connection closed before the response."""
+
+    @property
+    def repeats(self) -> bool:
+        """Whether `repeats_if_cut` allows another attempt."""
+        return 0 < self.cuts <= self.call.repeats_if_cut
 
     def end_attempt(self) -> None:
         if self.connection is not None:
@@ -210,6 +234,8 @@ class Transport:
         self._closed = False
         self.counted: dict[tuple[str, ...], bool] = {}
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
+        self.fails_open: OrderedDict[str, bool] = OrderedDict()
+        """Whether a quota's `whenUnavailable` was "allow" at its last take. The least recently used come first."""
 
     @property
     def _state(self) -> _ProcessState:
@@ -320,7 +346,7 @@ class Transport:
     async def _retry(self, sending: _Sending, cleanup: bool) -> Reply:
         state, call, started = self._state, sending.call, sending.runtime.now()
         failed: dict[Endpoint, str] = {}
-        attempt = backoffs = 0
+        attempt = backoffs = redials = 0
         refusal: LeaseholdError | None = None
         last_response = ""
         while True:
@@ -333,6 +359,7 @@ class Transport:
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             patience = max(patience, state.write_patience if call.logged else 0.0)
+            attempted_at = time.monotonic()
             try:
                 reply = await self._attempt(sending, endpoint, attempt, patience)
                 if reply.status == 401 and attempt == 1:
@@ -345,6 +372,8 @@ class Transport:
                     self._secrets.accepted()
                 if reply.status < 500 and reply.code != "WRONG_CLUSTER":
                     state.budget = min(50.0, state.budget + 0.1)
+                    if call.observer is not None:
+                        call.observer.answered()
                     return reply
                 error = reply.error()
                 last_response = f"{endpoint.url} last responded with {error}"
@@ -358,27 +387,36 @@ class Transport:
                 failed[endpoint] = error.code
                 with lock():
                     state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
-                    while state.endpoints[0] is not endpoint and state.idle[endpoint]:
+                    leaves = state.endpoints[0] is not endpoint or error.code == "SHUTTING_DOWN"
+                    while leaves and state.idle[endpoint]:
                         state.idle[endpoint].pop().close()
             # An attempt that the deadline cuts short is no sign of an outage, on which the caller may fail open.
             if refusal is not None and sending.timed_out and sending.runtime.now() >= sending.deadline:
                 error = refusal
             refusal = error if error.code == "LIMIT_REACHED" else None
             error.executed = "unknown" if call.maybe_executed else "no"
+            if call.observer is not None:
+                call.observer.failed(error, attempted_at if sending.timed_out else time.monotonic())
             some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
             assumed = "Leasehold-Cluster-Id" in call.headers  # The caller has only guessed the cluster.
             retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours and not assumed)
-            if not retry or (call.maybe_executed and not call.repeatable):
+            if not retry or (call.maybe_executed and not call.repeatable and not sending.repeats):
                 raise error
             # Trying each member once is free and immediate. Anything more is a retry.
             delay = 0.0
             if error.code not in _FAILOVER or state.endpoints[0] in failed:
-                backoffs += 1
-                delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
+                stopped = error.code == "SHUTTING_DOWN" or sending.repeats
+                if stopped and redials < REDIALS_MAX:
+                    redials += 1
+                else:
+                    backoffs += 1
+                    # The hint of a member that is stopping does not apply to the next one.
+                    hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
+                    delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent))
             # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
             free = delay == 0 or call.persistent or sending.timed_out
             if not free:
-                delay = self._pay_for_retry(sending, delay, error.code in _OUTAGE)
+                delay = self._pay_for_retry(sending, delay, error.code in OUTAGE - {"OUTCOME_UNKNOWN"})
             if sending.runtime.now() + delay >= sending.deadline:
                 raise error
             if sending.wait is not None and sending.runtime.now() - started >= min(self.timeout, _WARNING_INTERVAL):
@@ -389,9 +427,10 @@ class Transport:
     def _warn_of_outage(self, call: Call, error: LeaseholdError) -> None:
         """A long wait raises nothing, so a wrong endpoint would otherwise look like a busy lease."""
         state, now = self._state, time.monotonic()
-        if now - state.warned_at >= _WARNING_INTERVAL:
+        why = "until its wait ends" if call.observer is None else call.observer.why_waiting()
+        if why is not None and now - state.warned_at >= _WARNING_INTERVAL:
             state.warned_at = now
-            log.warning("%s %s keeps failing, and is retried until its wait ends: %s", call.method, call.path, error)
+            log.warning("%s %s keeps failing, and is retried %s: %s", call.method, call.path, why, error)
 
     async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
         """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
@@ -524,6 +563,7 @@ class Transport:
                 raise
             sending.timed_out = isinstance(error, DeadlineError)
             if sending.connection is not None and sent is not None:
+                sending.cuts += not sending.timed_out
                 endpoint.skip(sending.connection.address)
                 if call.logged and isinstance(error, DeadlineError):
                     self._keep_for_late_response(sending, _Unanswered(sending.connection, endpoint, sent, Wakeup()))

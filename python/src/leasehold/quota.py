@@ -11,10 +11,10 @@ from urllib.parse import quote, urlencode
 
 from ._config import Duration, check_name, check_seconds, path_of
 from ._runtime import run
-from ._take_queue import WaitingTake
+from ._take_queue import InOutage, WaitingTake
 from ._take_request import TakeRequest, settle_later
 from ._takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
-from ._transport import Call, Transport
+from ._transport import OUTAGE, Call, Transport
 from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
 from .limits import KeyState, Period, Usage, key_state_of, usage_of
 from .quota_settings import too_old
@@ -23,6 +23,7 @@ Window = Literal["current", "previous"]
 
 _GRANT_MAX = 10**14
 _SUSPENSION_MAX = 31 * 86400
+_UNCHECKED = Admission(admitted=True, charged=0, remaining=0, limit=0, reset=0.0, retry_after=0.0, reason=None)
 
 
 class _NamedQuota(TypedDict):
@@ -66,15 +67,36 @@ class AsyncQuota:
         return await self._admit(check_take(cost, key, plan), 0.0, self._transport.timeout)
 
     async def take(
-        self, cost: int = 1, *, key: Key | None = None, plan: str | None = None, wait: Duration = math.inf
+        self,
+        cost: int = 1,
+        *,
+        key: Key | None = None,
+        plan: str | None = None,
+        wait: Duration | None = None,
+        fail_open: bool = False,
     ) -> Admission:
         """See `Quota.take`."""
-        return await self._take(check_take(cost, key, plan), wait)
+        if not isinstance(fail_open, bool):
+            raise InvalidArgumentError(f"fail_open must be True or False; got {fail_open!r:.80}")
+
+        def proceeds(error: LeaseholdError) -> bool:
+            return fail_open and error.code in OUTAGE and self._transport.fails_open.get(self.name, False)
+
+        take, seconds = check_take(cost, key, plan), math.inf if wait is None else check_seconds(wait, "wait")
+        in_outage: InOutage = "raise" if fail_open else "raise_if_new" if wait is None else "wait"
+        try:
+            admission = await self._admit(take, seconds, self._transport.timeout, proceeds, in_outage=in_outage)
+        except LeaseholdError as error:
+            if not proceeds(error):
+                raise
+            return _UNCHECKED
+        return self._admitted(admission)
 
     async def reserve(self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0) -> AsyncReservation:
         """See `Quota.reserve`."""
         key = check_key(key)
-        admission = await self._take(check_take(cost, key, plan), wait, reserves=True)
+        take, seconds = check_take(cost, key, plan), check_seconds(wait, "wait")
+        admission = self._admitted(await self._admit(take, seconds, self._transport.timeout, reserves=True))
         return AsyncReservation(self._transport, self.name, Take(cost, key, plan), admission)
 
     async def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
@@ -118,8 +140,7 @@ class AsyncQuota:
         """See `Quota.unblock`."""
         await self._write("DELETE", f"blocks/{_segment(key)}", None)
 
-    async def _take(self, take: Take, wait: Duration, reserves: bool = False) -> Admission:
-        admission = await self._admit(take, check_seconds(wait, "wait"), self._transport.timeout, reserves=reserves)
+    def _admitted(self, admission: Admission) -> Admission:
         if not admission:
             raise QuotaExceededError(self.name, admission.retry_after, admission.reason, admission.limits)
         return admission
@@ -131,15 +152,20 @@ class AsyncQuota:
         timeout: float,
         proceeds: Callable[[LeaseholdError], bool] | None = None,
         reserves: bool = False,
+        in_outage: InOutage = "wait",
+        repeats_if_cut: int = 0,
     ) -> Admission:
         """If the caller `proceeds` despite an error, whatever was charged stays charged."""
         pending: WaitingTake | TakeRequest
         if wait > 0:
-            pending = WaitingTake(self._transport, self.name, take, wait, timeout)
+            pending = WaitingTake(self._transport, self.name, take, wait, timeout, in_outage)
         else:
             pending = TakeRequest(self._transport, [(self.name, take)])
         try:
-            admission = await (pending.run() if isinstance(pending, WaitingTake) else pending.send(timeout))
+            if isinstance(pending, WaitingTake):
+                admission = await pending.run()
+            else:
+                admission = await pending.send(timeout, repeats_if_cut=repeats_if_cut)
         except BaseException as error:
             if not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
                 pending.abandon()
@@ -225,13 +251,26 @@ class Quota:
         return run(self._quota.try_take(cost, key=key, plan=plan))
 
     def take(
-        self, cost: int = 1, *, key: Key | None = None, plan: str | None = None, wait: Duration = math.inf
+        self,
+        cost: int = 1,
+        *,
+        key: Key | None = None,
+        plan: str | None = None,
+        wait: Duration | None = None,
+        fail_open: bool = False,
     ) -> Admission:
         """Waits for tokens, in order of arrival. Raises `QuotaExceededError` if they cannot arrive within `wait`.
 
-        It retries through an outage until `wait` ends. Without allowances, a lost response can cost the tokens twice.
+        It retries through an outage until `wait` ends, by default forever. There are two exceptions if this client has
+        learned from an earlier take that the quota's `whenUnavailable` is "allow". Both apply once the outage has
+        lasted for the client's `timeout`:
+
+        - A take without `wait` that started in the outage raises the outage's error, such as UNREACHABLE.
+        - With `fail_open`, any take is admitted unchecked, and `charged` is 0.
+
+        Without allowances, a lost response can cost the tokens twice.
         """
-        return run(self._quota.take(cost, key=key, plan=plan, wait=wait))
+        return run(self._quota.take(cost, key=key, plan=plan, wait=wait, fail_open=fail_open))
 
     def reserve(self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0) -> Reservation:
         """Takes an estimated cost from a key, like `take`. Correct it afterward with `Reservation.settle`."""

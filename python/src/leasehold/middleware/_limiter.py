@@ -19,7 +19,7 @@ from .._config import check_seconds, log
 from .._failures import is_from_signal_handler
 from .._take_request import refund
 from .._takes import Admission, Take
-from .._transport import Call
+from .._transport import OUTAGE, REDIALS_MAX, Call
 from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
@@ -29,14 +29,25 @@ from ._request import NO_KEY, Request, TrustedProxies, address_key, to_key
 
 Headers = list[tuple[str, str]]
 
-_PROBLEMS = {
-    "INVALID_ARGUMENT": (400, "Invalid argument"),
-    "QUOTA_EXCEEDED": (429, "Quota exceeded"),
-    "NO_QUORUM": (503, "No quorum"),
+_STATUSES = {"INVALID_ARGUMENT": 400, "QUOTA_EXCEEDED": 429}  # Any other fault is not the caller's, and gets 503.
+_TITLES = {
+    "UNAUTHENTICATED": "Not authenticated",
+    "FORBIDDEN": "Permission denied",
+    "QUOTA_NOT_FOUND": "No such quota",
+    "CLOSED": "The client is closed",
+    "INTERNAL": "Internal error",
 }
-_OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
+# For the body of a 503. Anyone can read that, so the error's own message goes only to the log.
+_CAUSES = {
+    "UNAUTHENTICATED": "the cluster rejects this service's credential",
+    "FORBIDDEN": "this service lacks the permission quota:take",
+    "QUOTA_NOT_FOUND": "the quota does not exist",
+    "WRONG_CLUSTER": "this service's endpoints belong to another cluster",
+    "CLOSED": "this service's client is closed",
+}
+_FORBIDDEN = {"FORBIDDEN", "UNAUTHENTICATED"}
 # Failing open on these would disable the limit for good, or let a flood of requests disable it.
-_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED", "INVALID_ARGUMENT", "TOO_LARGE"}
+_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED"}
 _NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
 _EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
@@ -71,7 +82,7 @@ class _TakeWithoutPlan(Take):
 
 
 def _rejected(code: str, detail: str, headers: Mapping[str, str], **fields: object) -> Rejected:
-    status, title = _PROBLEMS[code]
+    status, title = _STATUSES.get(code, 503), _TITLES.get(code, code.replace("_", " ").capitalize())
     problem = {"type": "about:blank", "title": title, "status": status, "detail": detail, "code": code}
     return Rejected(headers, {**problem, "retryable": "retry-after" in headers, **fields})
 
@@ -162,7 +173,8 @@ class Limiter:
         detail = f"this key of {name} is blocked" if reason == "blocked" else f"{name} is {reason or 'used up'}"
         if reason is None and (periods := exhausted_in(allowances)):
             if isinstance(take, _TakeWithoutPlan):
-                return self._undecided(False)  # A paying customer must not be sent away until next month.
+                # A paying customer must not be sent away until next month.
+                return self._undecided(False, "INTERNAL", "the lookup of the request's plan failed")
             short = next(one for one in allowances if one.name == periods[-1])
             left = f"has {short.remaining} of {short.limit} tokens left, too few for this request"
             detail = f"the allowance of {name} for this {short.name} {left if short.remaining else 'is used up'}"
@@ -188,17 +200,21 @@ class Limiter:
 
     async def _admit(self, take: Take, wait: float) -> Admission:
         try:
-            return await self._quota._admit(take, wait, self._timeout, self._passes_despite)
+            return await self._take(take, wait)
         except InvalidArgumentError as error:
             if take.plan is None or _NEVER_ADMITTED.search(str(error)):
                 raise
         # The plan may come from the request, or may have just been removed.
-        admission = await self._quota._admit(replace(take, plan=None), wait, self._timeout, self._passes_despite)
+        admission = await self._take(replace(take, plan=None), wait)
         self._warn(f"the quota has no plan {take.plan!r:.40}")
         return admission
 
+    async def _take(self, take: Take, wait: float) -> Admission:
+        """A member that stops can close a connection under a request. Charging a rate twice is better than a 503."""
+        return await self._quota._admit(take, wait, self._timeout, self._passes_despite, repeats_if_cut=REDIALS_MAX)
+
     def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
-        if error.code in _OUTAGE:
+        if error.code in OUTAGE:
             was_open = self._breaker.open
             self._breaker.failed(started)
             if self._breaker.open and not was_open:
@@ -209,18 +225,28 @@ class Limiter:
         self._breaker.succeeded()
         if never := _NEVER_ADMITTED.search(str(error)):
             return _rejected("QUOTA_EXCEEDED", never[0], {}, cost=int(never[1]), limit=int(never[2]))
-        missing, when_missing = error.code == "QUOTA_NOT_FOUND", self._options["when_missing"]
-        if error.code in ("INVALID_ARGUMENT", "TOO_LARGE") or (missing and when_missing == "error"):
+        if (choice := self._choice_for(error.code)) == "error":
             raise error
-        self._warn(f"a request was not decided: {error.code}")
-        return self._undecided(when_missing == "allow" if missing else self._passes_despite(error))
+        self._warn(f"a request was not decided: {error if error.code in _FORBIDDEN else error.code}")
+        return self._undecided(choice == "allow", error.code)
+
+    def _choice_for(self, code: str) -> str:
+        """What to do with a request whose take has failed: "error", "deny" or "allow"."""
+        if code in ("INVALID_ARGUMENT", "TOO_LARGE"):
+            return "error"
+        if code == "QUOTA_NOT_FOUND":
+            return self._options["when_missing"]
+        if code in _FORBIDDEN and (choice := self._options["when_forbidden"]):
+            return choice
+        return "allow" if self._fails_open and code not in _NEVER_ALLOWED else "deny"
 
     def _passes_despite(self, error: LeaseholdError) -> bool:
-        return self._fails_open and error.code not in _NEVER_ALLOWED
+        return self._choice_for(error.code) == "allow"
 
-    def _undecided(self, allow: bool) -> Passed | Rejected:
-        detail = f"cannot check the rate limit {self._quota.name} right now"
-        return Passed() if allow else _rejected("NO_QUORUM", detail, {"retry-after": "1"}, retryAfterMs=1000)
+    def _undecided(self, allow: bool, code: str = "NO_QUORUM", cause: str | None = None) -> Passed | Rejected:
+        cause = cause or _CAUSES.get(code)
+        detail = f"cannot check the rate limit {self._quota.name}{f': {cause}' if cause else ' right now'}"
+        return Passed() if allow else _rejected(code, detail, {"retry-after": "1"}, retryAfterMs=1000)
 
     async def _read_setting(self) -> None:
         """Caches the quota's `whenUnavailable`, which cannot be read once it is needed."""

@@ -39,6 +39,8 @@ class RateLimitOptions(TypedDict, total=False):
     """Whether a request without a decision passes or gets 503. Default: the quota's `whenUnavailable`, if known."""
     when_missing: Literal["error", "deny", "allow"]
     """If the quota does not exist: raise (default), respond with 503, or pass."""
+    when_forbidden: Literal["error", "deny", "allow"] | None
+    """The same choices, on FORBIDDEN or UNAUTHENTICATED. Default: as in an outage."""
     body: Body | Callable[[dict[str, Any], Request], Body | Awaitable[Body]] | None
     """Replaces the problem document of a 429, with text or JSON."""
     trusted_proxies: str | Sequence[str]
@@ -57,6 +59,7 @@ _DEFAULTS: RateLimitOptions = {
     "timeout": 0.25,
     "when_unavailable": None,
     "when_missing": "error",
+    "when_forbidden": None,
     "body": None,
     "trusted_proxies": (),
     "ipv6_prefix": 64,
@@ -65,6 +68,7 @@ _CHOICES = {
     "without_key": ("share", "pass", "refuse", None),
     "when_unavailable": ("allow", "deny", None),
     "when_missing": ("error", "deny", "allow"),
+    "when_forbidden": ("error", "deny", "allow", None),
 }
 
 
