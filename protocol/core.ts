@@ -36,6 +36,5 @@ export {
   TAKE_COUNTS_REVISION,
   WAITING_COUNTS_REVISION,
   WAITING_TAKES_REVISION,
-  WHEN_UNAVAILABLE_REVISION,
 } from './wire/revision.js'
 export { LINE_FIRST_WORD_MS, LINE_HEADER, LINE_PROTOCOL, LINE_WORD_MS } from './wire/upgrade-queue.js'

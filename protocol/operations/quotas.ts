@@ -63,11 +63,6 @@ export const BUCKET = {
 const WINDOW_MS = optional(value<number>())
 /** Rates in the order of the spec, then allowances, shortest period first. Absent if the only limit is one rate. */
 const EACH_LIMIT = skippable(listOf(LIMIT_STATE))
-/**
- * The quota's setting, so that a client knows it in an outage. A session gets it only from WHEN_UNAVAILABLE_REVISION on,
- * because older clients would mistake the skipped fields before it for values.
- */
-const WHEN_UNAVAILABLE = optional(value<WhenUnavailable>())
 
 /**
  * Why a take was admitted.
@@ -94,8 +89,7 @@ export const TAKEN = reply({
   shadow: skippable(value<true>()),
   limits: EACH_LIMIT,
   /** Present if the take was counted in calendar windows, also over a shadow quota's limit. Pass it to the settle. */
-  takenAtMs: skippable(value<number>()),
-  whenUnavailable: WHEN_UNAVAILABLE,
+  takenAtMs: optional(value<number>()),
 })
 
 /** Why a take was rejected whatever its buckets hold. `blocked` takes precedence if both apply. */
@@ -114,7 +108,6 @@ export const EXCEEDED = reply({
   blockedMs: skippable(value<number>()),
   /** Only from ALLOWANCES_REVISION on, because older clients would mistake a skipped `reason` for one. */
   limits: EACH_LIMIT,
-  whenUnavailable: WHEN_UNAVAILABLE,
 })
 
 /** A key after a settle, a reset or a grant. */

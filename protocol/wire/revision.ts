@@ -29,9 +29,6 @@ export const ACKNOWLEDGE_REVISION = 4
 /** Adds the number of takes that wait in a client to its draws and takes. */
 export const WAITING_COUNTS_REVISION = 4
 
-/** Adds `whenUnavailable` to the replies to a take. */
-export const WHEN_UNAVAILABLE_REVISION = 4
-
 /** The newest revision that this release speaks. */
 export const REVISION = ACKNOWLEDGE_REVISION
 

@@ -143,20 +143,10 @@ t.test('replies carry each limit, also if an earlier optional field is absent', 
     { name: '1m', kind: 'rate', ...state, exhausted: false },
     { name: 'month', kind: 'allowance', ...state, exhausted: true, used: 0, resetAtMs: 9 },
   ]
-  const bucket = { ...state, whenUnavailable: undefined }
-  const taken = { ...bucket, taken: 1, how: 'key', nextMs: 0, shadow: undefined, limits, takenAtMs: 7 } as const
-  const skipping = { ...taken, limits: undefined, takenAtMs: undefined, whenUnavailable: 'allow' } as const
-  for (const one of [taken, { ...taken, shadow: true, limits: undefined } as const, skipping])
+  const taken = { ...state, taken: 1, how: 'key', nextMs: 0, shadow: undefined, limits, takenAtMs: 7 } as const
+  for (const one of [taken, { ...taken, shadow: true, limits: undefined } as const])
     t.strictSame(TAKEN.decode(JSON.parse(JSON.stringify(TAKEN.encode(one)))), one)
-  const denial = {
-    ...bucket,
-    detail: 'd',
-    retryAfterMs: 1,
-    quota: 'q',
-    reason: undefined,
-    blockedMs: undefined,
-    limits,
-  }
+  const denial = { ...state, detail: 'd', retryAfterMs: 1, quota: 'q', reason: undefined, blockedMs: undefined, limits }
   t.strictSame(EXCEEDED.decode(EXCEEDED.encode(denial)), denial)
 })
 

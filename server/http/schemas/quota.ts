@@ -162,7 +162,7 @@ const TakenAtMs = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs', 'whenUnavailable')),
+  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs')),
   limits: Limits,
   takenAtMs: TakenAtMs('Present if the take was counted in calendar windows. Pass it to the settle'),
   whenUnavailable: Type.Optional(Enum(['deny', 'allow'], "The quota's setting, for takes during an outage")),
