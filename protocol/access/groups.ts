@@ -8,9 +8,10 @@ import { LIMITS } from '../limits.js'
 export type Groups = string
 
 export const GROUP_PREFIX = 'group:'
+export const ISSUER_GROUP_PREFIX = 'group~'
 
 /** Whether this is a group, or a pattern for groups. A wider pattern, such as `g*`, matches only principals. */
-export const isGroup = (name: string): boolean => name.startsWith(GROUP_PREFIX) || name.startsWith('group~')
+export const isGroup = (name: string): boolean => name.startsWith(GROUP_PREFIX) || name.startsWith(ISSUER_GROUP_PREFIX)
 
 /** Whether this group, or pattern of a role, needs LONG_GROUP_FORMAT. */
 export const isLongGroup = (name: string): boolean => name.length > LIMITS.nameBytesMax

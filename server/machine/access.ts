@@ -5,17 +5,20 @@
 
 import {
   type AccessKey,
+  GROUP_PREFIX,
   type Groups,
+  groupList,
   groupMatcher,
   hasRole,
+  ISSUER_GROUP_PREFIX,
   isGroup,
-  LIMITS,
   principalsOf,
   Rights,
   type Role,
   ruleFields,
   rulesOfFields,
 } from '@leasehold/protocol'
+import { isWildcard, KeyIndex, RoleIndex } from './access-indexes.js'
 import { ROW_BYTES, roleBytes, textBytes } from './heap-bytes.js'
 import type { Row } from './tables/dirty-rows.js'
 import { type Codec, Table } from './tables/table.js'
@@ -24,9 +27,11 @@ import { type Codec, Table } from './tables/table.js'
 const RIGHTS_CACHE_MAX = 20_000
 
 interface ValueRow<T> extends Row {
-  value: T
+  readonly value: T
+  /** For KeyIndex. Not stored. */
+  position: number
 }
-const toRow = <T>(value: T): ValueRow<T> => ({ saved: 0, change: -1, value })
+const toRow = <T>(value: T): ValueRow<T> => ({ saved: 0, change: -1, position: 0, value })
 
 const keyCodec: Codec<ValueRow<AccessKey>> = {
   name: 'accesskeys',
@@ -34,7 +39,7 @@ const keyCodec: Codec<ValueRow<AccessKey>> = {
   bytesOf: ({ value: { principal, createdBy, expiresMs } }) =>
     ROW_BYTES.accessKey +
     (expiresMs === undefined ? 0 : ROW_BYTES.keyExpiry) +
-    textBytes(principal) +
+    2 * textBytes(principal) +
     textBytes(createdBy),
   encode: ({ value: { hash, principal, createdBy, createdMs, expiresMs, expired } }) => [
     ...[hash, principal, createdBy, createdMs],
@@ -45,10 +50,6 @@ const keyCodec: Codec<ValueRow<AccessKey>> = {
     return toRow(f.more ? { ...key, expiresMs: f.int(), ...(f.int() !== 0 && { expired: true }) } : key)
   },
 }
-
-/** The Unix time at which the sweep marks the key as expired or, if it is marked, deletes it. */
-export const keyDueMs = ({ expiresMs = Number.POSITIVE_INFINITY, expired }: AccessKey): number =>
-  expiresMs + (expired ? LIMITS.expiredKeyRetentionMs : 0)
 
 const roleCodec: Codec<ValueRow<Role>> = {
   name: 'roles',
@@ -62,7 +63,17 @@ const roleCodec: Codec<ValueRow<Role>> = {
 /** The read-only part of `Access`. */
 export type AccessView = Pick<
   Access,
-  'enabled' | 'version' | 'key' | 'keys' | 'nextKeyDueMs' | 'role' | 'roles' | 'rightsOf' | 'groupLikeOwners'
+  | 'enabled'
+  | 'version'
+  | 'key'
+  | 'keys'
+  | 'keysOf'
+  | 'nextKeyDueMs'
+  | 'nextKeyToExpire'
+  | 'role'
+  | 'roles'
+  | 'rightsOf'
+  | 'groupLikeOwners'
 >
 
 export class Access {
@@ -74,10 +85,15 @@ export class Access {
    */
   version = Symbol()
   readonly #rights = new Map<string, Rights>()
-  /** Null if it must be recomputed. */
-  #nextKeyDueMs: number | null = null
+  readonly #keyIndex = new KeyIndex()
+  readonly #roleIndex = new RoleIndex()
   #rightsWeight = 0
   #groupLikeOwners: readonly string[] | null = null
+
+  buildIndexes(): void {
+    for (const row of this.keyTable.values()) this.#keyIndex.add(row)
+    for (const row of this.roleTable.values()) this.#roleIndex.add(row)
+  }
 
   get enabled(): boolean {
     return this.keyTable.size + this.roleTable.size > 0
@@ -92,14 +108,42 @@ export class Access {
     return sortedValues(this.keyTable)
   }
 
-  /** The earliest `keyDueMs` of any key, or Infinity. */
+  /** Sorted by id. */
+  keysOf(owner: string): AccessKey[] {
+    return [...this.#keyIndex.idsOf(owner, false)].map((id) => this.key(id)!)
+  }
+
+  /** Whether the owner has a key that is not marked as expired. */
+  hasValidKey(owner: string): boolean {
+    for (const id of this.#keyIndex.idsOf(owner, false)) if (!this.key(id)!.expired) return true
+    return false
+  }
+
+  /** Whether `test` holds for a key whose owner matches this pattern of a role. */
+  someKey(pattern: string, test: (key: AccessKey) => boolean): boolean {
+    const isPrefix = isWildcard(pattern)
+    for (const id of this.#keyIndex.idsOf(isPrefix ? pattern.slice(0, -1) : pattern, isPrefix))
+      if (test(this.key(id)!)) return true
+    return false
+  }
+
+  /** The earliest Unix time at which the sweep marks a key as expired or deletes one, or Infinity. */
   get nextKeyDueMs(): number {
-    if (this.#nextKeyDueMs === null) {
-      this.#nextKeyDueMs = Number.POSITIVE_INFINITY
-      for (const [, { value }] of this.keyTable.rows())
-        this.#nextKeyDueMs = Math.min(this.#nextKeyDueMs, keyDueMs(value))
-    }
-    return this.#nextKeyDueMs
+    return this.#keyIndex.nextDueMs
+  }
+
+  /** The keys that the sweep must mark or delete, sorted by id. */
+  dueKeys(wallMs: number): readonly AccessKey[] {
+    return this.#keyIndex.due(wallMs)
+  }
+
+  /** The key with the earliest expiry among those that are not marked as expired. */
+  get nextKeyToExpire(): AccessKey | null {
+    return this.#keyIndex.nextToExpire
+  }
+
+  get longestExpiredKey(): AccessKey | null {
+    return this.#keyIndex.longestExpired
   }
 
   role(name: string): Role | null {
@@ -111,13 +155,25 @@ export class Access {
     return sortedValues(this.roleTable)
   }
 
+  /** The roles that may manage access, in no particular order. */
+  get managingRoles(): Iterable<Role> {
+    return this.#roleIndex.managing
+  }
+
+  /** The roles of the principal and its groups, sorted by name. */
+  rolesOf(principal: string, groups: Groups = ''): readonly Role[] {
+    const namesGroup = groupMatcher(groups, this.groupLikeOwners)
+    return this.#roleIndex
+      .matching([principal, ...groupList(groups)])
+      .filter((role) => hasRole(principal, role) || namesGroup(role))
+  }
+
   rightsOf(principal: string, groups: Groups = ''): Rights {
     const key = groups === '' ? principal : `${principal} ${groups}`
     let rights = this.#rights.get(key)
     if (rights === undefined) {
       if (this.#rightsWeight >= RIGHTS_CACHE_MAX) this.#clearRights()
-      const namesGroup = groupMatcher(groups, this.groupLikeOwners)
-      rights = new Rights(sortedValues(this.roleTable, (role) => hasRole(principal, role) || namesGroup(role)))
+      rights = new Rights(this.rolesOf(principal, groups))
       this.#rights.set(key, rights)
       this.#rightsWeight += Math.ceil((key.length + 1) / 256)
     }
@@ -126,9 +182,9 @@ export class Access {
 
   /** The owners of keys whose names look like groups. No new one can appear from GROUP_FORMAT on. */
   get groupLikeOwners(): readonly string[] {
-    this.#groupLikeOwners ??= sortedValues(this.keyTable, ({ principal }) => isGroup(principal)).map(
-      ({ principal }) => principal,
-    )
+    this.#groupLikeOwners ??= [GROUP_PREFIX, ISSUER_GROUP_PREFIX]
+      .flatMap((prefix) => [...this.#keyIndex.idsOf(prefix, true)])
+      .map((id) => this.key(id)!.principal)
     return this.#groupLikeOwners
   }
 
@@ -143,26 +199,35 @@ export class Access {
       this.#groupLikeOwners = null
       this.#clearRights()
     }
-    this.#put(this.keyTable, id, key)
-    this.#nextKeyDueMs = null
+    this.#put(this.keyTable, this.#keyIndex, id, key)
   }
 
   /** Stores the role, or deletes it if `role` is null. */
   putRole(name: string, role: Role | null): void {
-    this.#put(this.roleTable, name, role)
+    this.#put(this.roleTable, this.#roleIndex, name, role)
     this.#clearRights()
   }
 
-  #put<T>(table: Table<ValueRow<T>>, key: string, value: T | null): void {
-    const row = table.get(key)
-    if (row !== undefined) table.remove(key, row)
-    if (value !== null) table.insert(key, toRow(value))
+  #put<T>(table: Table<ValueRow<T>>, index: Index<ValueRow<T>>, key: string, value: T | null): void {
+    const before = table.get(key)
+    if (before !== undefined) {
+      table.remove(key, before)
+      index.remove(before)
+    }
+    if (value !== null) {
+      const row = toRow(value)
+      table.insert(key, row)
+      index.add(row)
+    }
     this.version = Symbol()
   }
 }
 
-function sortedValues<T>(table: Table<ValueRow<T>>, filter: (value: T) => boolean = () => true): T[] {
-  const keys: string[] = []
-  for (const [key, { value }] of table.rows()) if (filter(value)) keys.push(key)
-  return keys.sort().map((key) => table.get(key)!.value)
+interface Index<R> {
+  add(row: R): void
+  remove(row: R): void
+}
+
+function sortedValues<T>(table: Table<ValueRow<T>>): T[] {
+  return [...table.rows()].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, { value }]) => value)
 }

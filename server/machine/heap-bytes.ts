@@ -12,15 +12,19 @@ export const ROW_BYTES = {
   share: 160,
   /** The index of the holders of one name. */
   holders: 896,
-  waiter: 488,
+  /** Includes the index entry of a principal that has no other waiter. */
+  waiter: 600,
+  /** Added to a waiter that has groups, for their index. */
+  waiterGroups: 256,
   tombstone: 128,
   record: 256,
   scope: 768,
-  quota: 2_048,
+  /** Includes its own entries in the indexes of links, plan overrides and anchors. */
+  quota: 2_560,
   /** Includes the longest plan name, since the plan changes in place. */
-  keyPlan: 512,
+  keyPlan: 560,
   suspension: 768,
-  anchor: 160,
+  anchor: 208,
   /** Includes the longest key, which the sweep stores in place. */
   window: 1_024,
   /** A key's usage, with its first counter and its share of the sorted blocks. */
@@ -35,7 +39,7 @@ export const ROW_BYTES = {
   shardSize: 320,
   /** One entry of the index that keeps isolated shards apart. */
   placeSet: 80,
-  accessKey: 512,
+  accessKey: 576,
   /** Added to an API key that expires. */
   keyExpiry: 192,
   /** Rows of the remaining tables, such as pools and renewals. */
@@ -46,6 +50,8 @@ export const ROW_BYTES = {
 const STRING_BYTES = 24
 /** A small object or array, and the slot that refers to it. */
 const OBJECT_BYTES = 96
+/** An entry of a Map or a Set that is half full. */
+const ENTRY_BYTES = 56
 const BEYOND_LATIN_1 = /[\u0100-\uffff]/
 
 /** For names, which are ASCII. */
@@ -60,7 +66,7 @@ export function textBytes(text: string | null): number {
 /** Covers only the variable-size parts of a quota's spec. */
 export function specBytes({ keys, plans, allowances }: QuotaSpec): number {
   let bytes = (allowances?.length ?? 0) * OBJECT_BYTES
-  for (const [key, quota] of keys) bytes += OBJECT_BYTES + textBytes(key) + nameBytes(quota)
+  for (const [key, quota] of keys) bytes += OBJECT_BYTES + ENTRY_BYTES + textBytes(key) + nameBytes(quota)
   for (const [name, { bandwidths, allowances }] of Object.entries(plans)) {
     bytes += nameBytes(name) + (3 + bandwidths.length + (allowances?.length ?? 0)) * OBJECT_BYTES
   }
@@ -69,7 +75,7 @@ export function specBytes({ keys, plans, allowances }: QuotaSpec): number {
 
 export function roleBytes({ name, principals, rules }: Omit<Role, 'version'>): number {
   let bytes = ROW_BYTES.other + nameBytes(name)
-  for (const principal of principals) bytes += OBJECT_BYTES + textBytes(principal)
+  for (const principal of principals) bytes += OBJECT_BYTES + ENTRY_BYTES + textBytes(principal)
   for (const { prefix } of rules) bytes += 3 * OBJECT_BYTES + nameBytes(prefix)
   return bytes
 }

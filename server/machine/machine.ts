@@ -57,7 +57,7 @@ import { poolDelete, poolSet } from './commands/pools.js'
 import { keyPlanSet, quotaDelete, quotaSet } from './commands/quotas.js'
 import { revoke } from './commands/revoke.js'
 import { shardSizeSet } from './commands/shard-sizes.js'
-import { shardAssign, shardFree, shardOf } from './commands/shards.js'
+import { shardAssign, shardFree, shardViewer } from './commands/shards.js'
 import { suspend } from './commands/suspend.js'
 import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerCordon, workerJoin, workerLeave } from './commands/workers.js'
@@ -217,7 +217,7 @@ export class Machine {
 
   /** The newest elections and membership changes, oldest first. */
   get clusterEvents(): readonly ClusterEvent[] {
-    return this.#rawState.clusterEvents.all()
+    return this.#state.clusterEvents.all()
   }
 
   /** The last applied entry and the last fencing token issued. Used to resume from a recovered state. */
@@ -246,7 +246,7 @@ export class Machine {
 
   /** API keys and roles. */
   get access(): AccessView {
-    return this.#rawState.access
+    return this.#state.access
   }
 
   /** The stored keys of JWT issuers. */
@@ -457,7 +457,7 @@ export class Machine {
   shard(name: string, tenant: string): ShardView | null {
     const pool = this.#state.pools.get(name)
     const assignment = this.#state.pools.shards.get(name, tenant)
-    return pool === null || assignment === null ? null : shardOf(pool, assignment)
+    return pool === null || assignment === null ? null : shardViewer(pool)(assignment)
   }
 
   /** The number of grants and offers, including expired ones that have not been swept. */

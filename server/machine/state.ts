@@ -102,11 +102,14 @@ export class State {
     this.scopes.buildIndexes()
     this.quotas.buildIndexes()
     this.keyPlans.buildIndexes()
+    this.anchors.buildIndexes()
     this.usage.buildIndexes()
     this.recentTakes.buildIndexes()
     this.recentAdjustments.buildIndexes()
     this.recentGrants.buildIndexes()
     this.pools.buildIndexes()
+    this.access.buildIndexes()
+    this.clusterEvents.buildIndexes()
     for (const record of this.records.buildIndexes()) this.waiters.get(record.ref)!.record = record
   }
 }

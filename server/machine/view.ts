@@ -7,7 +7,7 @@ import {
   type ShardView,
   type WorkerView,
 } from '@leasehold/protocol'
-import { shardOf } from './commands/shards.js'
+import { shardViewer } from './commands/shards.js'
 import { LEASE_STATE, type Lease, slotOf, slotsOf } from './leases/lease.js'
 import { isDelayed, isOver } from './leases/succession.js'
 import { slotsWanted } from './leases/waiter.js'
@@ -178,10 +178,11 @@ export interface TenantShard {
 /** Lists at most `limit` shards whose tenants come after `after`. */
 export function listShards({ pools }: State, pool: Pool, { after, limit }: Omit<PageQuery, 'prefix'>) {
   const shards: TenantShard[] = []
+  const shardOf = shardViewer(pool)
   for (const tenant of pools.shards.tenantsFrom(pool.name, after ?? '')) {
     if (tenant === after) continue
     if (shards.length === limit) return { shards, next: shards.at(-1)!.tenant }
-    shards.push({ tenant, shard: shardOf(pool, pools.shards.get(pool.name, tenant)!) })
+    shards.push({ tenant, shard: shardOf(pools.shards.get(pool.name, tenant)!) })
   }
   return { shards, next: null }
 }

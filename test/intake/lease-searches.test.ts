@@ -28,7 +28,7 @@ function setUp() {
     }
   }
   const replica = { state: d.machine }
-  const limits = { ...INTAKE_LIMITS, searchSliceRows: 11, searchBurstMs: 0, searchesQueuedMax: 5 }
+  const limits = { ...INTAKE_LIMITS, searchSliceRows: 22, searchBurstMs: 0, searchesQueuedMax: 5 }
   const searches = new LeaseSearches(replica, clock, limits)
   const auth = new AuthContext(replica, 'p')
   const find = (more: Partial<SearchQuery>) =>
@@ -77,7 +77,7 @@ t.test('searches are rejected if the queue is full, or if they cannot start in t
 
 t.test('a role that changes during a search applies to its result', async (t) => {
   const { clock, auth, find } = setUp()
-  const found = find({ holder: 'h' })
+  const found = find({ holder: 'h', order: 'waiters' })
   const value = new Rights([
     { name: 'r', version: 1, principals: [], rules: [{ prefix: 'n3', verbs: ['lease:read'] }] },
   ])

@@ -4,9 +4,9 @@ import { runInNewContext } from 'node:vm'
 import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
-import { GROWTH, type Growth, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
+import { GROWTH, type Growth, quotaSet, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
 import { AllowanceFixture, adjust, MONTH_MS, take } from './allowances/fixture.js'
-import { Driver } from './driver.js'
+import { acquire, Driver } from './driver.js'
 
 setFlagsFromString('--expose-gc')
 const gc = runInNewContext('gc') as () => void
@@ -48,8 +48,24 @@ function loaded(from: Machine): Machine {
   return machine
 }
 
+const LONG = { ttlMs: 3_600_000, waitMs: 3_600_000 }
+const targets = Array.from({ length: 200 }, (_, n) => `target-${n}`)
+
+/** The shapes whose indexes are largest. */
+const INDEXED: Readonly<Record<string, Growth>> = {
+  'waiters with their own queue and principal': { command: (n) => acquire(`l${n >> 1}`, `h${n}`, LONG) },
+  'waiters with their own groups': {
+    command: (n) => acquire(`l${n % 10}`, `h${n}`, { ...LONG, groups: `group:${n}`.padEnd(200, 'x') }),
+  },
+  'quotas with one child': { command: (n) => quotaSet(`q${n}`, n % 4 === 0 ? {} : { parent: `q${n - 1}` }) },
+  'quotas with mapped keys': {
+    setup: targets.map((name) => quotaSet(name)),
+    command: (n) => quotaSet(`q${n}`, { perKey: true, keys: targets.map((name) => [name, name]) }),
+  },
+}
+
 const machines: Machine[] = []
-for (const [what, growth] of Object.entries({ ...GROWTH, ...SEMAPHORES, tombstones: TOMBSTONES })) {
+for (const [what, growth] of Object.entries({ ...GROWTH, ...SEMAPHORES, ...INDEXED, tombstones: TOMBSTONES })) {
   t.test(what, async (t) => {
     machines.length = 0
     const ratios = [() => filled(growth), () => loaded(machines[0]!)].map((make) => {

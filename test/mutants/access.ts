@@ -40,8 +40,8 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'access: a key that expires prevents a lockout',
     violates: 'some key can always manage access',
-    find: 'expiresMs === undefined && managing',
-    replace: 'managing',
+    find: 'key.expiresMs === undefined && key !== except',
+    replace: 'key !== except',
     tests: ['test/machine/access.test.ts'],
   },
   {

@@ -131,8 +131,8 @@ function apiKeyRoutes(app: App, context: Context): void {
     (request, reply) =>
       sendState(context, request, reply, (access) => {
         const { principal } = request.query
-        const keys = access.keys().filter((key) => principal === undefined || key.principal === principal)
-        return { keys: keys.sort((a, b) => a.createdMs - b.createdMs).map(keyBody) }
+        const keys = principal === undefined ? access.keys() : access.keysOf(principal)
+        return { keys: keys.toSorted((a, b) => a.createdMs - b.createdMs).map(keyBody) }
       }),
   )
   app.delete(

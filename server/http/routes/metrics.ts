@@ -1,6 +1,6 @@
 /** The Prometheus metrics route. */
 
-import { type AccessKey, LIMITS } from '@leasehold/protocol'
+import { LIMITS } from '@leasehold/protocol'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
@@ -49,7 +49,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('leading', Number(leader === memberId))
       telemetry.gauge('leases', leases)
       telemetry.gauge('waiters', waiters)
-      telemetry.gauge('api_key_expiry_seconds', nextKeyExpiryMs(replica.state.access.keys()) / 1_000)
+      telemetry.gauge('api_key_expiry_seconds', (replica.state.access.nextKeyToExpire?.expiresMs ?? 0) / 1_000)
       telemetry.gauge('apply_lag', Math.max(0, commitIndex - appliedIndex))
       telemetry.gauge('applied_index', appliedIndex)
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
@@ -59,10 +59,4 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       return reply.type(metrics.contentType).send(text)
     },
   )
-}
-
-/** The earliest expiry among the keys that are still valid, or 0 if none of them expires. */
-function nextKeyExpiryMs(keys: readonly AccessKey[]): number {
-  const expiries = keys.flatMap(({ expiresMs, expired }) => (expiresMs === undefined || expired ? [] : [expiresMs]))
-  return expiries.length === 0 ? 0 : Math.min(...expiries)
 }

@@ -1,6 +1,7 @@
 /** The anchors of keys: the day of the month on which a key's monthly windows start. */
+import { SetMap } from '../collections/set-map.js'
 import { ROW_BYTES, textBytes } from '../heap-bytes.js'
-import { rowKey } from '../quotas/key-plans.js'
+import { rowKey, splitRowKey } from '../quotas/key-plans.js'
 import type { Row } from '../tables/dirty-rows.js'
 import { Table } from '../tables/table.js'
 
@@ -18,6 +19,11 @@ export class Anchors {
     encode: ({ day }) => [day],
     decode: (name, fields) => ({ saved: 0, change: -1, name, day: fields.int() }),
   })
+  readonly #byQuota = new SetMap<string, Anchor>()
+
+  buildIndexes(): void {
+    for (const row of this.table.values()) this.#byQuota.add(splitRowKey(row.name).quota, row)
+  }
 
   get(quota: string, key: string): number | null {
     return this.table.size === 0 ? null : (this.table.get(rowKey(quota, key))?.day ?? null)
@@ -27,12 +33,17 @@ export class Anchors {
   set(quota: string, key: string, day: number | null): void {
     const name = rowKey(quota, key)
     const before = this.table.get(name)
-    if (before !== undefined) this.table.remove(name, before)
-    if (day !== null) this.table.insert(name, { saved: 0, change: -1, name, day })
+    if (before !== undefined) {
+      this.table.remove(name, before)
+      this.#byQuota.delete(quota, before)
+    }
+    if (day === null) return
+    const row = { saved: 0, change: -1, name, day }
+    this.table.insert(name, row)
+    this.#byQuota.add(quota, row)
   }
 
   removeAll(quota: string): void {
-    const prefix = rowKey(quota, '')
-    for (const row of [...this.table.values()]) if (row.name.startsWith(prefix)) this.table.remove(row.name, row)
+    for (const row of this.#byQuota.take(quota)) this.table.remove(row.name, row)
   }
 }

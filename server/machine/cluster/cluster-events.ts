@@ -39,21 +39,28 @@ const codec: Codec<EventRow> = {
 export class ClusterEvents {
   readonly table = new Table(codec)
   readonly #rowsMax: number
+  /** Oldest first. Map order differs on a member restored from a snapshot. */
+  #rows: EventRow[] = []
 
   constructor(rowsMax: number) {
     this.#rowsMax = rowsMax
   }
 
-  /** Oldest first. Map order differs on a member restored from a snapshot. */
-  all(): readonly EventRow[] {
-    return [...this.table.values()].sort((a, b) => a.id - b.id)
+  buildIndexes(): void {
+    this.#rows = [...this.table.values()].sort((a, b) => a.id - b.id)
+  }
+
+  /** Oldest first. */
+  all(): readonly ClusterEvent[] {
+    return [...this.#rows]
   }
 
   /** A full table drops its oldest event. */
   add(event: Omit<ClusterEvent, 'id'>): void {
-    const rows = this.all()
-    const id = (rows.at(-1)?.id ?? 0) + 1
-    if (rows.length >= this.#rowsMax) this.table.remove(codec.keyOf(rows[0]!), rows[0]!)
-    this.table.insert(String(id), { saved: 0, change: -1, id, ...event })
+    const rows = this.#rows
+    const row = { saved: 0, change: -1, id: (rows.at(-1)?.id ?? 0) + 1, ...event }
+    if (rows.length >= this.#rowsMax) this.table.remove(codec.keyOf(rows[0]!), rows.shift()!)
+    this.table.insert(codec.keyOf(row), row)
+    rows.push(row)
   }
 }

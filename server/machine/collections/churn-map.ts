@@ -24,11 +24,13 @@ export class ChurnMap<K, V> {
     this.#map.set(key, value)
   }
 
-  delete(key: K): void {
-    this.#map.delete(key)
+  /** Returns whether the key was in the map. */
+  delete(key: K): boolean {
+    if (!this.#map.delete(key)) return false
     const { size } = this.#map
-    if (++this.#deleted < DELETIONS.min + DELETIONS.perEntry * size) return
+    if (++this.#deleted < DELETIONS.min + DELETIONS.perEntry * size) return true
     this.#deleted = 0
     if (size <= YOUNG_SIZE_MAX) this.#map = new Map(this.#map)
+    return true
   }
 }

@@ -12,6 +12,11 @@ export class Fifo<T extends Linked<T>> {
     return this.#first
   }
 
+  /** The list must not change during iteration. */
+  *[Symbol.iterator](): Generator<T, void> {
+    for (let item = this.#first; item !== null; item = item.next) yield item
+  }
+
   /** The item must not be in a list. */
   append(item: T): void {
     item.previous = this.#last

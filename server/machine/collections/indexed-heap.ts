@@ -19,6 +19,20 @@ export class IndexedHeap<Key extends string, T extends Record<Key, number>> {
     return this.#items[0]!
   }
 
+  /** The items that pass `test`, in no particular order. Whatever precedes an item that passes must pass too. */
+  leading(test: (item: T) => boolean): T[] {
+    const found: T[] = []
+    const visit = (at: number): void => {
+      const item = this.#items[at]
+      if (item === undefined || !test(item)) return
+      found.push(item)
+      visit(2 * at + 1)
+      visit(2 * at + 2)
+    }
+    visit(0)
+    return found
+  }
+
   add(item: T): void {
     this.#sift(item, this.#items.push(item) - 1)
   }

@@ -10,7 +10,6 @@ import {
   ADMIN,
   CLUSTER_OPS,
   GROUP_FORMAT,
-  groupMatcher,
   hasRole,
   isGroup,
   keyIdOf,
@@ -22,7 +21,7 @@ import {
   ruleFields,
   VERBS,
 } from '@leasehold/protocol'
-import { keyDueMs } from '../access.js'
+import { managesAccess } from '../access-indexes.js'
 import { evict } from '../leases/succession.js'
 import type { Waiter } from '../leases/waiter.js'
 import { atClusterLimit, ok, rejected } from '../replies.js'
@@ -79,8 +78,8 @@ function keyCreate(state: State, { hash, owner, roles, ttlMs }: ChangeOf<'keyCre
   if (hasGroups(state) && isGroup(owner) && !access.groupLikeOwners.includes(owner))
     return rejected('ACCESS_CONFLICT', `${owner} names a JWT group, which cannot have API keys: choose another name`)
   const isFull = access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax
-  const [replaced] = isFull ? expiredKeys(state) : []
-  if (isFull && replaced === undefined) return atClusterLimit('key', limits.accessKeysMax)
+  const replaced = isFull ? access.longestExpiredKey : null
+  if (isFull && replaced === null) return atClusterLimit('key', limits.accessKeysMax)
   const extended: RoleSpec[] = []
   for (const name of roles) {
     const role = access.role(name)
@@ -92,16 +91,8 @@ function keyCreate(state: State, { hash, owner, roles, ttlMs }: ChangeOf<'keyCre
   }
   for (const role of extended) putRole(state, role, caller)
   const key = putKey(state, hash, owner, caller, ttlMs)
-  if (replaced !== undefined) deleteKey(state, replaced, caller)
+  if (replaced !== null) deleteKey(state, replaced, caller)
   return done(key)
-}
-
-/** Longest expired first. */
-function expiredKeys({ access }: State): AccessKey[] {
-  return access
-    .keys()
-    .filter(({ expired }) => expired)
-    .sort((a, b) => a.expiresMs! - b.expiresMs!)
 }
 
 /**
@@ -110,9 +101,8 @@ function expiredKeys({ access }: State): AccessKey[] {
  */
 export function sweepKeys(state: State, wallMs: number): void {
   const { access, events, limits } = state
-  const due = access.keys().filter((key) => keyDueMs(key) <= wallMs)
   const owners = new Set<string>()
-  for (const key of due.slice(0, limits.sweepPerEntryMax)) {
+  for (const key of access.dueKeys(wallMs).slice(0, limits.sweepPerEntryMax)) {
     if (key.expired) {
       deleteKey(state, key, '')
       continue
@@ -128,11 +118,10 @@ function keyRevoke(state: State, id: string, caller: string): Reply {
   const { access, events } = state
   const key = access.key(id)
   if (key === null) return rejected('KEY_NOT_FOUND', `there is no key ${id}`)
-  const others = access.keys().filter((one) => one !== key)
-  if (!canManage(others, access.roles())) return LOCKED_OUT
+  if (!canManageWithout(state, key)) return LOCKED_OUT
   events.emitAccess('keyRevoked', key.principal, id, caller)
   deleteKey(state, key, caller)
-  evictKeyless(state, new Set([key.principal]))
+  evictKeyless(state, [key.principal])
   return done(key)
 }
 
@@ -140,9 +129,12 @@ function keyRevoke(state: State, id: string, caller: string): Reply {
  * Evicts the waiters of those `owners` that have no valid key left. A principal that has one may be rotating keys, so
  * its waiters get the usual grace period for a disconnect.
  */
-function evictKeyless(state: State, owners: Set<string>): void {
-  for (const { principal, expired } of state.access.keys()) if (!expired) owners.delete(principal)
-  if (owners.size > 0) evictWaiters(state, ({ principal }) => owners.has(principal))
+function evictKeyless(state: State, owners: Iterable<string>): void {
+  const keyless = [...owners].filter((owner) => !state.access.hasValidKey(owner))
+  evictWaiters(
+    state,
+    keyless.flatMap((owner) => state.waiters.callers.ofPrincipal(owner)),
+  )
 }
 
 function roleSet(state: State, change: ChangeOf<'roleSet'>, caller: string): Reply {
@@ -154,7 +146,7 @@ function roleSet(state: State, change: ChangeOf<'roleSet'>, caller: string): Rep
   if (before === null && rules === null) return roleNotFound(name)
   if (before === null && access.roleTable.size >= limits.rolesMax) return atClusterLimit('role', limits.rolesMax)
   const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
-  if (!canManage(access.keys(), [...access.roles().filter((one) => one !== before), role])) return LOCKED_OUT
+  if (!(canManageWithout(state, before) || (managesAccess(role) && hasLastingKey(state, role, null)))) return LOCKED_OUT
   const ambiguous = role.principals.find((one) => namesOwner(state, one) && !before?.principals.includes(one))
   if (hasGroups(state) && ambiguous !== undefined)
     return rejected(
@@ -173,8 +165,7 @@ function roleDelete(state: State, change: ChangeOf<'roleDelete'>, caller: string
   if (role === null) return roleNotFound(name)
   const conflict = versionConflict('role', role.version, change)
   if (conflict !== null) return conflict
-  const others = access.roles().filter((one) => one !== role)
-  if (!canManage(access.keys(), others)) return LOCKED_OUT
+  if (!canManageWithout(state, role)) return LOCKED_OUT
   access.putRole(name, null)
   events.emitAccess('roleDeleted', name, '', caller)
   evictFormerHolders(state, role)
@@ -192,7 +183,7 @@ function deleteKey(state: State, { id, principal: owner }: AccessKey, caller: st
   if (!hasGroups(state) || !isGroup(owner)) return
   // Once the owner's last key is gone, the patterns that meant it would give its roles to a group.
   const isStale = (pattern: string) => isGroup(pattern) && matchesPattern(owner, pattern) && !namesOwner(state, pattern)
-  for (const role of state.access.roles())
+  for (const role of state.access.rolesOf(owner))
     putRole(state, { ...role, principals: role.principals.filter((one) => !isStale(one)) }, caller)
 }
 
@@ -200,27 +191,33 @@ function deleteKey(state: State, { id, principal: owner }: AccessKey, caller: st
 function evictFormerHolders(state: State, role: Role): void {
   const mayHold = ({ principal, groups, name }: Waiter) =>
     state.access.rightsOf(principal, groups).may('lease:hold', name)
-  const hadRole = ({ principal, groups = '' }: Waiter) => hasRole(principal, role) || groupMatcher(groups, [])(role)
-  evictWaiters(state, (waiter) => !mayHold(waiter) && hadRole(waiter))
+  evictWaiters(
+    state,
+    state.waiters.callers.withRole(role).filter((waiter) => !mayHold(waiter)),
+  )
 }
 
-/** Evicts in order of arrival, not Map order, which differs on a member restored from a snapshot. */
-function evictWaiters(state: State, lostAccess: (waiter: Waiter) => boolean): void {
+/** Evicts in order of arrival, not in the order of an index, which differs on a member restored from a snapshot. */
+function evictWaiters(state: State, waiters: readonly Waiter[]): void {
   if (state.meta.row.format < RIGHTS_FORMAT) return
-  const evicted = [...state.waiters.values()].filter(lostAccess).sort((a, b) => a.id - b.id)
-  for (const waiter of evicted) evict(state, waiter, 'the request was removed from the queue because it lost access')
+  for (const waiter of waiters.toSorted((a, b) => a.id - b.id))
+    evict(state, waiter, 'the request was removed from the queue because it lost access')
 }
 
 /**
- * Considers only API keys that never expire, so that time alone cannot lock everyone out. Whether a member accepts
- * certificates or JWTs is not part of the replicated state.
+ * Whether some key could still manage access without this key or role. Considers only API keys that never expire, so
+ * that time alone cannot lock everyone out. Whether a member accepts certificates or JWTs is not part of the replicated
+ * state.
  */
-function canManage(keys: readonly AccessKey[], roles: readonly RoleSpec[]): boolean {
-  const managing = roles.filter(({ rules }) => rules.some(({ verbs }) => verbs.includes('access:manage')))
-  return keys.some(
-    ({ principal, expiresMs }) => expiresMs === undefined && managing.some((role) => hasRole(principal, role)),
-  )
+function canManageWithout(state: State, removed: AccessKey | Role | null): boolean {
+  for (const role of state.access.managingRoles)
+    if (role !== removed && hasLastingKey(state, role, removed)) return true
+  return false
 }
+
+/** Whether a principal of the role has a key, other than `except`, that never expires. */
+const hasLastingKey = ({ access }: State, { principals }: RoleSpec, except: AccessKey | Role | null): boolean =>
+  principals.some((pattern) => access.someKey(pattern, (key) => key.expiresMs === undefined && key !== except))
 
 /** False for a new key, and for a retry of the request that created a key that is still valid. */
 function isTaken({ access }: State, hash: string, owner: string, ttlMs?: number): boolean {

@@ -64,6 +64,8 @@ function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlin
     change: -1,
     position: 0,
     placedMs: 0,
+    previous: null,
+    next: null,
     record,
     id,
     name: c.name,

@@ -95,7 +95,7 @@ export function raiseTokens(state: State, command: RaiseTokens): Reply {
 }
 
 function disconnectWaitersOf(state: State, member: string): void {
-  for (const waiter of state.waiters.values()) if (waiter.member === member) disconnect(state, waiter)
+  for (const waiter of state.waiters.callers.ofMember(member)) disconnect(state, waiter)
 }
 
 /** The grace period starts at the first disconnect; a repeated report does not extend it. */

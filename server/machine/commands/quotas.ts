@@ -68,7 +68,7 @@ export function withKeptAllowances(given: QuotaSpec, before: QuotaSpec | undefin
   return withoutAllowanceDefaults(given.perKey && timeZone !== undefined ? { timeZone, ...spec } : spec)
 }
 
-/** Call when a per-key quota is deleted or is no longer per-key. It may read the overrides of all quotas. */
+/** Call when a per-key quota is deleted or is no longer per-key. */
 function removeKeys({ keyPlans, anchors, usage }: State, name: string): void {
   keyPlans.removeAll(name)
   anchors.removeAll(name)
@@ -110,9 +110,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     removeKeys(state, name)
     quotas.suspensions.removeBlocks(name)
   }
-  const bytesBefore = quotas.table.bytesOf(quota)
-  quota.spec = spec
-  quotas.table.resized(quota, bytesBefore)
+  quotas.setSpec(quota, spec)
   quota.exact = exact
   // A deleted quota's timer is ordered by its old version, so `add` must remove the timer before the version changes.
   if (before === null) quotas.add(quota)

@@ -78,11 +78,14 @@ function free(state: State, { name, tenant, principal }: ShardFree, record: Requ
   return ok(POOL_OPS.shardFree.reply, { freed: assignment !== null })
 }
 
-export function shardOf({ workers, version }: Pool, { places }: Assignment): ShardView {
-  const ids = places.map(
-    (place) => workers.find((one) => one.place === place && one.state !== WORKER.forgotten)?.id ?? '',
-  )
-  return { workers: ids, version, flags: ids.includes('') ? ['vacant'] : [] }
+/** Returns a function that describes the pool's shards, until its workers change. */
+export function shardViewer({ workers, version }: Pool): (assignment: Assignment) => ShardView {
+  const idAt = new Array<string | undefined>(workers.length)
+  for (const { id, place, state } of workers) if (place >= 0 && state !== WORKER.forgotten) idAt[place] ??= id
+  return ({ places }) => {
+    const ids = places.map((place) => idAt[place] ?? '')
+    return { workers: ids, version, flags: ids.includes('') ? ['vacant'] : [] }
+  }
 }
 
-const shardReply = (pool: Pool, assignment: Assignment): Reply => ok(SHARD, shardOf(pool, assignment))
+const shardReply = (pool: Pool, assignment: Assignment): Reply => ok(SHARD, shardViewer(pool)(assignment))

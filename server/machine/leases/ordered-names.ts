@@ -56,6 +56,20 @@ export class OrderedNames {
     else this.#merge(at)
   }
 
+  /** Removes the names that start with `prefix`, and returns them. */
+  takePrefix(prefix: string): string[] {
+    const taken: string[] = []
+    for (const name of this.from(prefix)) {
+      if (!name.startsWith(prefix)) break
+      taken.push(name)
+    }
+    if (taken.length === 0) return taken
+    const [first, last] = [this.#blockOf(taken[0]!), this.#blockOf(taken.at(-1)!)]
+    const kept = [...new Set([first, last])].map((at) => this.#blocks[at]!.filter((name) => !name.startsWith(prefix)))
+    this.#blocks.splice(first, last + 1 - first, ...kept.filter((block) => block.length > 0))
+    return taken
+  }
+
   /** Yields the names at or after `start`, in order. The set must not change during iteration. */
   *from(start: string): Generator<string, void> {
     if (this.#blocks.length === 0) return

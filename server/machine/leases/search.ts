@@ -2,12 +2,18 @@
  * Finds leases by holder or by their waiters, and orders them. It reads only indexes that commands need anyway, so it
  * adds nothing to an acquire.
  *
+ * There are three such indexes: names, fencing tokens and queues. Which one finds a page soonest depends on how many
+ * leases match, so every plan that could win runs in turn, and the first to finish gives the result. A plan that reads
+ * in the order of the result starts at the cursor, which keeps a listing of all pages linear.
+ *
  * A search pauses after each slice of rows, and entries may be applied meanwhile. It finds every lease that matches
  * and keeps its rank from start to end. One that changes in between may be found or not, but never twice.
  */
 import type { State } from '../state.js'
 import { holderView } from '../view.js'
+import type { Lease } from './lease.js'
 import { comparePositions, type Found, type Position, Ranking } from './ranking.js'
+import type { Waiter } from './waiter.js'
 
 type LeaseOrder = 'name' | 'waiters' | 'age' | 'wait'
 
@@ -34,6 +40,8 @@ type Steps = Generator<void, void>
 
 /** What it costs to rank a lease, in rows that are only read. */
 const RANKING_COST = 4
+/** Likewise, to look up a name's holders and waiters. */
+const LOOKUP_COST = 12
 
 const RANKS: Record<LeaseOrder, (state: State, name: string) => number> = {
   name: () => 0,
@@ -48,16 +56,37 @@ const RANKS: Record<LeaseOrder, (state: State, name: string) => number> = {
   },
 }
 
-/** Yields after about `sliceRows` rows, but never within the holders or the queue of one lease. */
+/** Yields after about `sliceRows` rows of each plan, but never within the holders or the queue of one lease. */
 export function* searchLeases(state: State, query: LeaseSearch, sliceRows: number): Generator<void, SearchResult> {
-  const { holder, waiting, order, limit } = query
-  const search = new Search(state, query, sliceRows)
-  // Queues come first, so that a waiter that is granted the lease meanwhile is found as its holder.
-  if (waiting || holder !== '' || order === 'waiters' || order === 'wait') yield* search.queues()
-  if (!waiting) yield* holder !== '' || order === 'age' ? search.grants() : search.names()
-  const found = search.ranking.best.slice(0, limit)
-  return { found, next: search.ranking.best.length > limit ? found.at(-1)! : null }
+  const runs = plansFor(state, query).map((plan) => {
+    const search = new Search(state, query, sliceRows)
+    return { steps: plan(search), best: search.ranking.best }
+  })
+  for (;;) {
+    const best = runs.find(({ steps }) => steps.next().done)?.best
+    if (best !== undefined) {
+      const found = best.slice(0, query.limit)
+      return { found, next: best.length > query.limit ? found.at(-1)! : null }
+    }
+    yield
+  }
 }
+
+/** A way to find the whole page. */
+type Plan = (search: Search) => Steps
+
+function plansFor(state: State, { prefixes, holder, waiting, order, after }: LeaseSearch): Plan[] {
+  const byQueues: Plan = (search) => (waiting ? search.queues() : search.queuesAndRest())
+  // In the orders by waiters, the leases without any come last, by name.
+  if (order === 'name' || (order !== 'age' && after?.rank === idleRank(state, order)))
+    return [(search) => search.namesInOrder(), ...(waiting || holder !== '' ? [byQueues] : [])]
+  const plans: Plan[] =
+    order === 'age' ? [(search) => search.oldestFirst(), ...(waiting ? [byQueues] : [])] : [byQueues]
+  return prefixes.includes('') ? plans : [...plans, (search) => search.allNames()]
+}
+
+/** The rank of the leases without waiters, in any order but by age. No lease has the empty name. */
+const idleRank = (state: State, order: LeaseOrder): number => RANKS[order](state, '')
 
 class Search {
   readonly ranking: Ranking
@@ -77,51 +106,88 @@ class Search {
 
   /** Visits the leases that have waiters. */
   *queues(): Steps {
-    const { includes, holder, order } = this.#query
+    const { includes } = this.#query
     for (const [name, queue] of this.#state.waiters.queues()) {
       this.#rows++
-      if (includes(name)) {
-        if (holder !== '' || order === 'wait') this.#rows += queue.length
-        const match = holder === '' ? null : this.#matchOf(name, queue)
-        if (match !== undefined) this.#rank(name, match)
-      }
+      if (includes(name)) this.#rankIfMatching(name, queue)
       if (this.#endsSlice()) yield
     }
   }
 
-  /** Visits every holder of every lease, oldest first. */
-  *grants(): Steps {
-    const { includes, holder, after } = this.#query
+  /** Queues come first, so that a waiter that is granted the lease meanwhile is found as its holder. */
+  *queuesAndRest(): Steps {
+    const { includes, holder, order } = this.#query
+    yield* this.queues()
+    const { ranking } = this
+    if (ranking.isFull && ranking.best.at(-1)!.rank < idleRank(this.#state, order)) return
+    if (holder === '') return yield* this.namesInOrder()
+    yield* this.#grants(0, (lease) => {
+      if (lease.holder.startsWith(holder) && includes(lease.name) && holderView(this.#state, lease) !== null)
+        this.#rank(lease.name, { holder: lease.holder, waiting: false })
+      return true
+    })
+  }
+
+  /** Visits the leases by age, from the cursor until the page is full. */
+  oldestFirst(): Steps {
+    const { includes, after } = this.#query
+    const { leases, waiters } = this.#state
+    return this.#grants(after?.rank ?? 0, (lease) => {
+      const { name } = lease
+      if (includes(name) && (lease.share === undefined || leases.oldest(name) === lease))
+        this.#rankIfMatching(name, waiters.queueOf(name), lease.share === undefined ? [lease] : undefined)
+      return !this.ranking.isFull
+    })
+  }
+
+  /** Visits the leases whose rank is that of one without waiters, from the cursor until the page is full. */
+  namesInOrder(): Steps {
+    const { order, after } = this.#query
+    return this.#names(after?.rank === idleRank(this.#state, order) ? after.name : '', (name) => {
+      if (this.ranking.isFull) return false
+      const queue = this.#state.waiters.queueOf(name)
+      if (order === 'name' || queue.length === 0) this.#rankIfMatching(name, queue)
+      return true
+    })
+  }
+
+  /** Visits every lease under the prefixes. */
+  allNames(): Steps {
+    return this.#names('', (name) => {
+      this.#rankIfMatching(name, this.#state.waiters.queueOf(name))
+      return true
+    })
+  }
+
+  /** Visits the holders from token `start` on, oldest first, until `visit` returns false. */
+  *#grants(start: number, visit: (lease: Lease) => boolean): Steps {
     const { leases, meta } = this.#state
     const lastToken = meta.row.token
-    for (let token = holder === '' ? (after?.rank ?? 0) : 0; token <= lastToken; ) {
+    let more = true
+    for (let token = start; token <= lastToken; ) {
       token = leases.visitByToken(token, (lease) => {
-        if (lease?.holder.startsWith(holder) && includes(lease.name)) {
-          if (holder === '') this.#rank(lease.name, null)
-          else if (holderView(this.#state, lease) !== null)
-            this.#rank(lease.name, { holder: lease.holder, waiting: false })
-        }
-        return ++this.#rows < this.#sliceRows && !this.#hasOldest()
+        more = lease === null || visit(lease)
+        return more && ++this.#rows < this.#sliceRows
       })
-      if (this.#hasOldest()) return
+      if (!more) return
       if (this.#endsSlice()) yield
     }
   }
 
-  /** Adds the leases without waiters. They all have the same rank, the last, so the first names suffice. */
-  *names(): Steps {
-    const { prefixes, order, after } = this.#query
-    const { leases, waiters } = this.#state
-    // No lease has the empty name, so it has the rank of those without waiters.
-    let last = after?.rank === RANKS[order](this.#state, '') ? after.name : ''
-    for (let at = 0; at < prefixes.length && !this.ranking.isFull; ) {
+  /** Visits the names under the prefixes that come after `start`, in order, until `visit` returns false. */
+  *#names(start: string, visit: (name: string) => boolean): Steps {
+    const { prefixes, holder, waiting } = this.#query
+    const cost = waiting || holder !== '' ? LOOKUP_COST : 1
+    let last = start
+    for (let at = 0; at < prefixes.length; ) {
       const prefix = prefixes[at++]!
-      for (const name of leases.from(last > prefix ? last : prefix)) {
-        if (!name.startsWith(prefix) || this.ranking.isFull) break
+      for (const name of this.#state.leases.from(last > prefix ? last : prefix)) {
+        if (!name.startsWith(prefix)) break
         if (name === last) continue
+        if (!visit(name)) return
         last = name
-        if (order === 'name' || waiters.countOf(name) === 0) this.#rank(name, null)
-        if (++this.#rows < this.#sliceRows) continue
+        this.#rows += cost
+        if (this.#rows < this.#sliceRows) continue
         // The iterator does not survive a pause, so this prefix is opened again.
         at--
         break
@@ -130,15 +196,19 @@ class Search {
     }
   }
 
-  /** Whether a search by age alone is complete: it meets leases in the order that it wants. */
-  #hasOldest(): boolean {
-    return this.#query.holder === '' && this.ranking.isFull
+  /** `holders` saves their lookup, if the caller has them. */
+  #rankIfMatching(name: string, queue: readonly Waiter[], holders?: Iterable<Lease>): void {
+    const { holder, waiting, order } = this.#query
+    if (waiting && queue.length === 0) return
+    if (holder !== '' || order === 'wait') this.#rows += queue.length
+    const match = holder === '' ? null : this.#matchOf(holders ?? this.#state.leases.holders(name), queue)
+    if (match !== undefined) this.#rank(name, match)
   }
 
   /** The lease's first matching holder, or else waiter. */
-  #matchOf(name: string, queue: readonly { readonly holder: string }[]): Found['match'] | undefined {
+  #matchOf(holders: Iterable<Lease>, queue: readonly Waiter[]): Found['match'] | undefined {
     const prefix = this.#query.holder
-    for (const lease of this.#state.leases.holders(name)) {
+    for (const lease of holders) {
       this.#rows++
       if (lease.holder.startsWith(prefix) && holderView(this.#state, lease) !== null)
         return { holder: lease.holder, waiting: false }

@@ -2,10 +2,14 @@
  * The wait queues of all leases, ordered by priority and then by arrival. Callers limit a queue to 10,000 waiters, so a
  * sorted array is fast enough.
  */
+import { GenerationalMap } from '../collections/generational-map.js'
 import { TimerWheel } from '../collections/timer-wheel.js'
 import { Table } from '../tables/table.js'
 import type { Backlog } from './backlog.js'
 import { NO_DEADLINE, type Waiter, waiterCodec } from './waiter.js'
+import { WaiterCallers } from './waiter-callers.js'
+
+const NO_WAITERS: readonly Waiter[] = []
 
 /** The higher priority first, then the earlier arrival. */
 const precedes = (a: Waiter, b: Waiter) => a.priority > b.priority || (a.priority === b.priority && a.id < b.id)
@@ -24,9 +28,10 @@ function positionOf(queue: readonly Waiter[], waiter: Waiter): number {
 
 export class WaitQueues {
   readonly table = new Table(waiterCodec)
+  readonly callers = new WaiterCallers()
   readonly #timers = new TimerWheel<Waiter>((waiter) => waiter.id)
   /** By lease name. Empty queues are removed. */
-  readonly #queues = new Map<string, Waiter[]>()
+  readonly #queues = new GenerationalMap<string, Waiter[]>()
   /** By lease name, the number of waiters with `slots` above 1. Only they can be admitted next to a holder. */
   readonly #sharing = new Map<string, number>()
   /** By lease name, the results of `longestWaiting`. Only reads fill it, and a change to a queue drops its entry. */
@@ -54,6 +59,11 @@ export class WaitQueues {
     return this.#queues.get(name)?.length ?? 0
   }
 
+  /** In the order of service. */
+  queueOf(name: string): readonly Waiter[] {
+    return this.#queues.get(name) ?? NO_WAITERS
+  }
+
   /** The first `count` waiters, in the order of service. */
   front(name: string, count: number): Waiter[] {
     return this.#queues.get(name)?.slice(0, count) ?? []
@@ -78,9 +88,10 @@ export class WaitQueues {
   *queues(): Generator<readonly [string, readonly Waiter[]], void> {
     // A Map also iterates over entries that are added meanwhile, which under load might never end.
     let left = this.#queues.size
-    for (const entry of this.#queues) {
+    for (const name of this.#queues.all().keys()) {
       if (left-- === 0) return
-      yield entry
+      const queue = this.#queues.get(name)
+      if (queue !== undefined) yield [name, queue]
     }
   }
 
@@ -105,6 +116,7 @@ export class WaitQueues {
   remove(waiter: Waiter): void {
     this.table.remove(String(waiter.id), waiter)
     this.#timers.remove(waiter)
+    this.callers.remove(waiter)
     this.#longest.delete(waiter.name)
     const queue = this.#queues.get(waiter.name)!
     if (queue.length === 1) this.#queues.delete(waiter.name)
@@ -125,7 +137,9 @@ export class WaitQueues {
 
   /** Marks the waiter as connected again, now through `member`. */
   reconnect(waiter: Waiter, member: string): void {
+    this.callers.remove(waiter)
     waiter.member = member
+    this.callers.add(waiter)
     waiter.lostMs = -1
     waiter.endMs = waiter.deadlineMs
     this.table.touch(waiter)
@@ -135,7 +149,9 @@ export class WaitQueues {
   setGroups(waiter: Waiter, groups: Waiter['groups']): void {
     if (waiter.groups === groups) return
     const bytesBefore = this.table.bytesOf(waiter)
+    this.callers.remove(waiter)
     waiter.groups = groups
+    this.callers.add(waiter)
     this.table.resized(waiter, bytesBefore)
     this.table.touch(waiter)
   }
@@ -143,10 +159,6 @@ export class WaitQueues {
   /** Returns the first timed-out waiter in (end, arrival) order, without removing it. */
   due(nowMs: number): Waiter | null {
     return this.#timers.peek(nowMs)
-  }
-
-  values(): IterableIterator<Waiter> {
-    return this.table.values()
   }
 
   /** Call once, after all rows are loaded. */
@@ -158,9 +170,10 @@ export class WaitQueues {
 
   #index(waiter: Waiter): void {
     this.#timers.add(waiter)
+    this.callers.add(waiter)
     this.#longest.delete(waiter.name)
     const queue = this.#queues.get(waiter.name)
-    if (queue === undefined) this.#queues.set(waiter.name, [waiter])
+    if (queue === undefined) this.#queues.add(waiter.name, [waiter])
     else queue.splice(positionOf(queue, waiter), 0, waiter)
     if (waiter.slots !== undefined) this.#countSharing(waiter.name, 1)
     this.recheck(waiter.name)

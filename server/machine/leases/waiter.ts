@@ -1,6 +1,7 @@
 /** The row of a queued acquire. */
 
 import type { Groups } from '@leasehold/protocol'
+import type { Linked } from '../collections/fifo.js'
 import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { RequestRecord } from '../idempotency/record.js'
@@ -12,7 +13,7 @@ import type { Codec } from '../tables/table.js'
 export const NO_DEADLINE = Number.MAX_SAFE_INTEGER
 
 /** `endMs` is the deadline, or the end of the grace period if the waiter is disconnected and that is earlier. */
-export interface Waiter extends Row, Timer {
+export interface Waiter extends Row, Timer, Linked<Waiter> {
   /** Increases in order of arrival. */
   readonly id: number
   readonly name: string
@@ -50,7 +51,7 @@ export const waiterCodec: Codec<Waiter> = {
     nameBytes(w.holder) +
     nameBytes(w.principal) +
     textBytes(w.meta) +
-    textBytes(w.groups ?? null),
+    (w.groups === undefined ? 0 : ROW_BYTES.waiterGroups + 2 * textBytes(w.groups)),
   encode: (w) => [
     w.name,
     w.holder,
@@ -71,6 +72,8 @@ export const waiterCodec: Codec<Waiter> = {
     change: -1,
     position: 0,
     placedMs: 0,
+    previous: null,
+    next: null,
     record: null,
     id: Number(key),
     name: fields.text(),

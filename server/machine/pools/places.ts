@@ -11,21 +11,36 @@ import { hasLeft, isNewer, isTombstone, type Worker } from './worker.js'
 const vacancies = ({ workers }: Pool): Worker[] =>
   workers.filter(isTombstone).sort((a, b) => a.goneMs - b.goneMs || a.place - b.place)
 
-/**
- * Takes the place that has been vacant longest, in the newcomer's zone if possible, or else the lowest unused one.
- * Format 3 never drops a place, so there the lowest unused one is the highest plus one, as its logs require.
- */
-export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
-  const vacant = vacancies(pool)
-  const former = vacant.find(({ zone }) => zone === newcomer.zone) ?? vacant[0]
-  if (former !== undefined) {
-    state.pools.removeWorker(pool, former)
-    return former.place
+/** Gives places to workers that enter together. Nothing else may vacate or take a place meanwhile. */
+export class PlaceAllocator {
+  readonly #state: State
+  readonly #pool: Pool
+  /** Both are read from the pool on first use. */
+  #vacant: Worker[] | null = null
+  #taken: ReadonlySet<number> | null = null
+  #lowestUnused = 0
+
+  constructor(state: State, pool: Pool) {
+    this.#state = state
+    this.#pool = pool
   }
-  const taken = new Set(pool.workers.map(({ place }) => place))
-  let place = 0
-  while (taken.has(place)) place++
-  return place
+
+  /**
+   * Takes the place that has been vacant longest, in the newcomer's zone if possible, or else the lowest unused one.
+   * Format 3 never drops a place, so there the lowest unused one is the highest plus one, as its logs require.
+   */
+  placeFor(newcomer: Worker): number {
+    this.#vacant ??= vacancies(this.#pool)
+    const inZone = this.#vacant.findIndex(({ zone }) => zone === newcomer.zone)
+    const [former] = this.#vacant.splice(Math.max(0, inZone), 1)
+    if (former !== undefined) {
+      this.#state.pools.removeWorker(this.#pool, former)
+      return former.place
+    }
+    this.#taken ??= new Set(this.#pool.workers.map(({ place }) => place))
+    while (this.#taken.has(this.#lowestUnused)) this.#lowestUnused++
+    return this.#lowestUnused++
+  }
 }
 
 /**
@@ -43,14 +58,19 @@ export const openToAllMs = (state: State, { spec }: Pool, former: Worker): numbe
 export function fillVacancies(state: State, pool: Pool): void {
   const { pools } = state
   const hasTenants = ({ place }: Worker): boolean => pools.shards.isAssigned(pool.name, place)
-  const idle = new Set(pool.workers.filter((one) => one.state === WORKER.up && !hasTenants(one)))
-  for (const former of vacancies(pool)) {
+  const vacant = vacancies(pool)
+  if (vacant.length === 0) return
+  const idle = pool.workers
+    .filter((one) => one.state === WORKER.up && !hasTenants(one))
+    .sort((a, b) => b.sinceMs - a.sinceMs)
+  for (const former of vacant) {
     if (hasTenants(former)) {
       const open = openToAllMs(state, pool, former) <= state.time.nowMs
-      const eligible = [...idle].filter((one) => open || isNewer(one, former)).sort((a, b) => b.sinceMs - a.sinceMs)
-      const next = eligible.find(({ zone }) => zone === former.zone) ?? eligible[0]
-      if (next === undefined) continue
-      idle.delete(next)
+      const qualifies = (one: Worker): boolean => open || isNewer(one, former)
+      const first = idle.findIndex(qualifies)
+      if (first < 0) continue
+      const inZone = idle.findIndex((one) => one.zone === former.zone && qualifies(one))
+      const next = idle.splice(inZone < 0 ? first : inZone, 1)[0]!
       next.place = former.place
       pools.workers.touch(next)
     }

@@ -8,7 +8,7 @@
 import { LIMITS, WORKER, type WorkerState } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import { recordDeparture, recordSpares, trimHistory } from './history.js'
-import { fillVacancies, openToAllMs, placeFor } from './places.js'
+import { fillVacancies, openToAllMs, PlaceAllocator } from './places.js'
 import type { Pool } from './pool.js'
 import { pruneTombstones, recordLoss, roomForNewcomers } from './tombstones.js'
 import { isEntering, isInMap, isLive, isTombstone, isWaiting, type Worker } from './worker.js'
@@ -69,7 +69,8 @@ function admitWorkers(state: State, pool: Pool): void {
   const admitted = all
     ? entering
     : entering.sort((a, b) => a.token - b.token).slice(0, Math.max(1, Math.floor(0.1 * serving)))
-  for (const worker of admitted) admitWorker(state, pool, worker)
+  const places = new PlaceAllocator(state, pool)
+  for (const worker of admitted) admitWorker(state, pool, worker, places)
   const left = entering.length - admitted.length
   setWindow(state, pool, left > 0 ? nowMs + pool.spec.settleMs : 0)
 }
@@ -110,7 +111,7 @@ export function retire(state: State, pool: Pool, worker: Worker): void {
 function admitSuccessor(state: State, pool: Pool, left: Worker): void {
   const waiting = limitToRoom(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
   const next = waiting.find(({ nextZone }) => nextZone === left.zone) ?? waiting[0]
-  if (next !== undefined) admitWorker(state, pool, next)
+  if (next !== undefined) admitWorker(state, pool, next, new PlaceAllocator(state, pool))
 }
 
 /**
@@ -119,7 +120,7 @@ function admitSuccessor(state: State, pool: Pool, left: Worker): void {
 const nextChangeMs = ({ spec }: Pool, worker: Worker): number =>
   isInMap(worker) && worker.weightBefore > 0 ? worker.sinceMs + spec.lookbackMs : 0
 
-function admitWorker(state: State, pool: Pool, worker: Worker): void {
+function admitWorker(state: State, pool: Pool, worker: Worker, places: PlaceAllocator): void {
   const { nowMs } = state.time
   const staysInZone = isInMap(worker) && worker.zone === worker.nextZone
   if (isInMap(worker) && !staysInZone) recordDeparture(state, pool, worker)
@@ -134,7 +135,7 @@ function admitWorker(state: State, pool: Pool, worker: Worker): void {
   }
   worker.goneMs = 0
   pool.changed = true
-  if (pool.spec.class === 'isolated' && worker.place < 0) worker.place = placeFor(state, pool, worker)
+  if (pool.spec.class === 'isolated' && worker.place < 0) worker.place = places.placeFor(worker)
   state.pools.workers.touch(worker)
 }
 

@@ -11,6 +11,8 @@ import type { Row } from '../tables/dirty-rows.js'
 import { type Codec, Table } from '../tables/table.js'
 
 export interface Assignment extends Row {
+  /** The row's key. */
+  readonly name: string
   readonly pool: string
   readonly tenant: string
   /** In the tenant's order of preference. */
@@ -22,14 +24,14 @@ const assignmentKey = (pool: string, tenant: string): string => `${pool} ${tenan
 
 const codec: Codec<Assignment> = {
   name: 'assignments',
-  keyOf: ({ pool, tenant }) => assignmentKey(pool, tenant),
-  bytesOf: ({ pool, tenant }) => ROW_BYTES.assignment + 2 * textBytes(assignmentKey(pool, tenant)),
+  keyOf: ({ name }) => name,
+  bytesOf: ({ name }) => ROW_BYTES.assignment + 2 * textBytes(name),
   encode: ({ places }) => places,
   decode: (key, fields) => {
     const space = key.indexOf(' ')
     const places: number[] = []
     while (fields.more) places.push(fields.int())
-    return { saved: 0, change: -1, pool: key.slice(0, space), tenant: key.slice(space + 1), places }
+    return { saved: 0, change: -1, name: key, pool: key.slice(0, space), tenant: key.slice(space + 1), places }
   },
 }
 
@@ -89,8 +91,15 @@ export class Shards {
       preferenceOrder(tenant, places),
     )
     if (found === null) return null
-    const assignment: Assignment = { saved: 0, change: -1, pool, tenant, places: found }
-    this.table.insert(assignmentKey(pool, tenant), assignment)
+    const assignment: Assignment = {
+      saved: 0,
+      change: -1,
+      name: assignmentKey(pool, tenant),
+      pool,
+      tenant,
+      places: found,
+    }
+    this.table.insert(assignment.name, assignment)
     this.#index(assignment, spec)
     return assignment
   }
@@ -104,13 +113,13 @@ export class Shards {
     const before = index.sets.size
     for (const set of subsets(places, spec.overlapMax! + 1)) index.sets.delete(set)
     this.#setCount += index.sets.size - before
-    this.table.remove(assignmentKey(pool, tenant), assignment)
+    this.table.remove(assignment.name, assignment)
   }
 
   removeAll(pool: string): void {
     for (const tenant of this.tenantsFrom(pool, '')) {
-      const key = assignmentKey(pool, tenant)
-      this.table.remove(key, this.table.get(key)!)
+      const assignment = this.get(pool, tenant)!
+      this.table.remove(assignment.name, assignment)
     }
     this.#setCount -= this.#indexOf(pool).sets.size
     this.#indexes.delete(pool)

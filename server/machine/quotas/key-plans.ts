@@ -1,12 +1,14 @@
 /** Plan overrides for individual keys of per-key quotas. An override takes precedence over the plan in a request. */
 
+import { SetMap } from '../collections/set-map.js'
 import { ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import { type Codec, Table } from '../tables/table.js'
 
 interface KeyPlan extends Row {
+  /** The quota and the key. */
+  readonly name: string
   readonly quota: string
-  readonly key: string
   plan: string
 }
 
@@ -20,19 +22,23 @@ export function splitRowKey(name: string): { readonly quota: string; readonly ke
 
 const codec: Codec<KeyPlan> = {
   name: 'keyplans',
-  keyOf: ({ quota, key }) => rowKey(quota, key),
-  bytesOf: ({ quota, key }) => ROW_BYTES.keyPlan + 2 * textBytes(rowKey(quota, key)),
+  keyOf: ({ name }) => name,
+  bytesOf: ({ name }) => ROW_BYTES.keyPlan + 2 * textBytes(name),
   encode: ({ plan }) => [plan],
-  decode: (key, fields) => ({ saved: 0, change: -1, ...splitRowKey(key), plan: fields.text() }),
+  decode: (name, fields) => ({ saved: 0, change: -1, name, quota: splitRowKey(name).quota, plan: fields.text() }),
 }
 
 export class KeyPlans {
   readonly table = new Table(codec)
+  readonly #byQuota = new SetMap<string, KeyPlan>()
   /** The number of overrides by quota and plan. */
   readonly #counts = new Map<string, Map<string, number>>()
 
   buildIndexes(): void {
-    for (const row of this.table.values()) this.#addToCount(row, 1)
+    for (const row of this.table.values()) {
+      this.#byQuota.add(row.quota, row)
+      this.#addToCount(row, 1)
+    }
   }
 
   get(quota: string, key: string): string | null {
@@ -45,9 +51,12 @@ export class KeyPlans {
   }
 
   set(quota: string, key: string, plan: string): void {
-    const row = this.table.get(rowKey(quota, key))
+    const name = rowKey(quota, key)
+    const row = this.table.get(name)
     if (row === undefined) {
-      this.table.insert(rowKey(quota, key), { saved: 0, change: -1, quota, key, plan })
+      const added = { saved: 0, change: -1, name, quota, plan }
+      this.table.insert(name, added)
+      this.#byQuota.add(quota, added)
     } else {
       this.#addToCount(row, -1)
       row.plan = plan
@@ -59,14 +68,15 @@ export class KeyPlans {
   /** The key must have an override. */
   remove(quota: string, key: string): void {
     const row = this.table.get(rowKey(quota, key))!
-    this.table.remove(rowKey(quota, key), row)
+    this.table.remove(row.name, row)
+    this.#byQuota.delete(quota, row)
     this.#addToCount(row, -1)
   }
 
   /** Call when the quota is deleted or is no longer per-key. */
   removeAll(quota: string): void {
-    if (!this.#counts.has(quota)) return
-    for (const row of [...this.table.values()]) if (row.quota === quota) this.remove(quota, row.key)
+    for (const row of this.#byQuota.take(quota)) this.table.remove(row.name, row)
+    this.#counts.delete(quota)
   }
 
   #addToCount({ quota, plan }: Pick<KeyPlan, 'quota' | 'plan'>, delta: number): void {

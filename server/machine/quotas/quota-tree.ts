@@ -3,6 +3,7 @@ import { QUOTA_MOVE_FORMAT, type QuotaSet, type QuotaSpec } from '@leasehold/pro
 import type { AccessView } from '../access.js'
 import type { MachineLimits } from '../limits.js'
 import type { Quota } from './quota.js'
+import type { QuotaLinks } from './quota-links.js'
 
 type Caller = Pick<QuotaSet, 'principal' | 'groups'>
 
@@ -13,7 +14,7 @@ export interface QuotaTree {
   readonly quotas: {
     readonly table: { get(name: string): TreeQuota | undefined }
     get(name: string): TreeQuota | null
-    live(): Iterable<TreeQuota>
+    readonly links: QuotaLinks
     chain(quota: TreeQuota): readonly TreeQuota[]
   }
   readonly meta: { readonly row: { readonly format: number } }
@@ -32,12 +33,10 @@ export function findConflict(state: QuotaTree, name: string, spec: QuotaSpec, ca
 
 /** Describes a quota that depends on this one, or returns null. Names it only if the caller may read it. */
 export function findDependent({ quotas, access }: QuotaTree, name: string, caller: Caller): string | null {
-  for (const one of quotas.live()) {
-    if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
-    const hidden = access.enabled && !access.rightsOf(caller.principal, caller.groups).may('quota:read', one.name)
-    return `${hidden ? 'another quota' : one.name} uses ${name}`
-  }
-  return null
+  const dependent = quotas.links.firstDependent(name)
+  if (dependent === null) return null
+  const hidden = access.enabled && !access.rightsOf(caller.principal, caller.groups).may('quota:read', dependent)
+  return `${hidden ? 'another quota' : dependent} uses ${name}`
 }
 
 function keysConflict({ quotas }: QuotaTree, name: string, { keys }: QuotaSpec): string | null {
@@ -58,9 +57,7 @@ function outstandingConflict({ quotas, meta }: QuotaTree, name: string, spec: Qu
   return before.spec.perKey === spec.perKey ? null : `${name} cannot become a per-key quota while ${tokens}`
 }
 
-function treeConflict(state: QuotaTree, name: string, spec: QuotaSpec): string | null {
-  const { quotas, limits } = state
-  const children = [...quotas.live()].filter((one) => one.spec.parent === name)
+function treeConflict({ quotas, limits }: QuotaTree, name: string, spec: QuotaSpec): string | null {
   const { parent } = spec
   if (parent === null) return null
   const above = quotas.get(parent)
@@ -68,20 +65,12 @@ function treeConflict(state: QuotaTree, name: string, spec: QuotaSpec): string |
   if (above.spec.perKey) return `${parent} is a per-key quota and cannot be a parent`
   const chain = quotas.chain(above)
   if (parent === name || chain.some((one) => one.name === name)) return `${name} would be its own ancestor`
-  const depth = chain.length + 1 + heightOf(state, children)
+  const before = quotas.get(name)?.spec
+  const stays = before?.parent === parent
+  // The descendants of a quota that keeps its parent were checked when they got their depth.
+  const depth = chain.length + 1 + (stays ? 0 : quotas.links.height(name))
   if (depth > limits.quotaDepthMax) return `quotas nest at most ${limits.quotaDepthMax} levels deep, not ${depth}`
-  let percent = spec.guaranteedPercent
-  for (const one of quotas.live())
-    if (one.spec.parent === parent && one.name !== name) percent += one.spec.guaranteedPercent
+  const percent =
+    quotas.links.guaranteedPercent(parent) - (stays ? before.guaranteedPercent : 0) + spec.guaranteedPercent
   return percent > 100 ? `the guarantees would add up to ${percent}% of ${parent}; the maximum is 100%` : null
-}
-
-/** The height of the tallest tree rooted at one of these quotas. */
-function heightOf(state: QuotaTree, roots: readonly TreeQuota[]): number {
-  let height = 0
-  for (const { name } of roots) {
-    const below = [...state.quotas.live()].filter((one) => one.spec.parent === name)
-    height = Math.max(height, 1 + heightOf(state, below))
-  }
-  return height
 }

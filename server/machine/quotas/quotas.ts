@@ -3,9 +3,18 @@
  * ancestors, and they are outstanding in all of them. Allotments expire on cluster time, not on the expiry watermark,
  * so an election does not extend them.
  */
-import { type ClusterMs, type Draw, type Flow, type Incarnation, MICRO, type QuotaView } from '@leasehold/protocol'
+import {
+  type ClusterMs,
+  type Draw,
+  type Flow,
+  type Incarnation,
+  MICRO,
+  type QuotaSpec,
+  type QuotaView,
+} from '@leasehold/protocol'
 import type { Members } from '../cluster/members.js'
 import type { MetaTable } from '../cluster/meta.js'
+import { SetMap } from '../collections/set-map.js'
 import { TimerWheel } from '../collections/timer-wheel.js'
 import type { AllotmentView } from '../entry.js'
 import { OrderedNames } from '../leases/ordered-names.js'
@@ -23,6 +32,7 @@ import {
   quotaCodec,
   refillQuota,
 } from './quota.js'
+import { QuotaLinks } from './quota-links.js'
 import { SpendRate } from './spend-rate.js'
 import { Suspensions, WHOLE_QUOTA } from './suspensions.js'
 
@@ -31,11 +41,13 @@ export class Quotas {
   readonly allotments = new Table(allotmentCodec)
   readonly lastDraws = new Table(lastDrawCodec)
   readonly suspensions: Suspensions
+  readonly links = new QuotaLinks()
   readonly #limits: MachineLimits
   readonly #meta: MetaTable
   readonly #members: Members
   /** Excludes deleted quotas. */
   readonly #names = new OrderedNames()
+  readonly #allotmentsByQuota = new SetMap<string, Allotment>()
   readonly #allotmentTimers = new TimerWheel<Allotment>((allotment) => allotment.serial)
   readonly #deletedTimers = new TimerWheel<Quota>((quota) => quota.version)
   readonly #spendRates = new WeakMap<Quota, SpendRate>()
@@ -56,10 +68,11 @@ export class Quotas {
         quota.endMs = this.#removalMs(quota)
         this.#deletedTimers.add(quota)
       } else live.push(quota.name)
+      this.links.set(quota.name, quota.spec, quota.deleted)
       this.#trackRefill(quota)
     }
     for (const name of live.sort()) this.#names.add(name)
-    for (const allotment of this.allotments.values()) this.#allotmentTimers.add(allotment)
+    for (const allotment of this.allotments.values()) this.#indexAllotment(allotment)
     this.suspensions.buildIndexes()
   }
 
@@ -67,11 +80,6 @@ export class Quotas {
   get(name: string): Quota | null {
     const quota = this.table.get(name)
     return quota === undefined || quota.deleted ? null : quota
-  }
-
-  /** Yields the quotas that are not deleted, in no particular order. */
-  *live(): Generator<Quota, void> {
-    for (const quota of this.table.values()) if (!quota.deleted) yield quota
   }
 
   /** Yields quota names at or after `name`, in order. */
@@ -155,14 +163,22 @@ export class Quotas {
     }
     if (shortfall === 0) return
     // Any allotment of the subtree may return the tokens that were not paid for, so each is marked with all of them.
-    for (const allotment of this.allotments.values()) {
-      if (outstandingOf(allotment) === 0 || !this.chain(this.table.get(allotment.quota)!).includes(quota)) continue
+    for (const allotment of this.links.subtree(quota.name).flatMap((name) => [...this.#allotmentsByQuota.get(name)])) {
+      if (outstandingOf(allotment) === 0) continue
       allotment.unpaid = Math.min(allotment.unpaid + shortfall, outstandingOf(allotment))
       this.allotments.touch(allotment)
     }
   }
 
   // Specs
+
+  /** If the quota is new or deleted, call `add` afterward. */
+  setSpec(quota: Quota, spec: QuotaSpec): void {
+    const bytesBefore = this.table.bytesOf(quota)
+    quota.spec = spec
+    this.table.resized(quota, bytesBefore)
+    this.links.set(quota.name, spec)
+  }
 
   /** Adds a new quota or revives a deleted one. */
   add(quota: Quota): void {
@@ -185,6 +201,7 @@ export class Quotas {
   remove(quota: Quota): void {
     quota.deleted = true
     this.#names.delete(quota.name)
+    this.links.set(quota.name, quota.spec, true)
     this.suspensions.remove(quota.name, WHOLE_QUOTA)
     this.suspensions.removeBlocks(quota.name)
     quota.endMs = this.#removalMs(quota)
@@ -281,8 +298,13 @@ export class Quotas {
       endMs,
     }
     this.allotments.insert(allotmentKey(incarnation, quota), allotment)
-    this.#allotmentTimers.add(allotment)
+    this.#indexAllotment(allotment)
     return allotment
+  }
+
+  #indexAllotment(allotment: Allotment): void {
+    this.#allotmentTimers.add(allotment)
+    this.#allotmentsByQuota.add(allotment.quota, allotment)
   }
 
   /** Applies a cumulative usage report, capped at the tokens drawn. Returned tokens go back into the buckets. */
@@ -306,6 +328,7 @@ export class Quotas {
     // If nothing is outstanding, a deleted quota's row may already be gone.
     if (left > 0) this.#settle(allotment, left, 0, 0)
     this.#allotmentTimers.remove(allotment)
+    this.#allotmentsByQuota.delete(allotment.quota, allotment)
     this.allotments.remove(allotmentKey(allotment.incarnation, allotment.quota), allotment)
   }
 
@@ -343,6 +366,7 @@ export class Quotas {
       return
     }
     this.#deletedTimers.remove(quota)
+    this.links.set(quota.name, null)
     this.table.remove(quota.name, quota)
   }
 

@@ -17,6 +17,8 @@ export const WHOLE_QUOTA = ''
 const EVENT_EVERY_MS = 1_000
 
 interface Suspension extends Row, Timer {
+  /** The row's key. */
+  readonly name: string
   readonly quota: string
   readonly key: string
   /** Orders the sweep of rows that end at the same time. */
@@ -30,20 +32,22 @@ export interface BlockView {
   readonly blockedMs: number
 }
 
-const UNSAVED = { saved: 0, change: -1, placedMs: 0, position: 0 }
+function newRow(
+  name: string,
+  { quota, key }: Pick<Suspension, 'quota' | 'key'>,
+  serial: number,
+  endMs: number,
+  recordedEndMs: number,
+): Suspension {
+  return { saved: 0, change: -1, placedMs: 0, position: 0, name, quota, key, serial, endMs, recordedEndMs }
+}
 
 const codec: Codec<Suspension> = {
   name: 'suspensions',
-  keyOf: ({ quota, key }) => rowKey(quota, key),
-  bytesOf: ({ quota, key }) => ROW_BYTES.suspension + 3 * textBytes(rowKey(quota, key)),
+  keyOf: ({ name }) => name,
+  bytesOf: ({ name }) => ROW_BYTES.suspension + 3 * textBytes(name),
   encode: ({ serial, endMs, recordedEndMs }) => [serial, endMs, recordedEndMs],
-  decode: (key, fields) => ({
-    ...UNSAVED,
-    ...splitRowKey(key),
-    serial: fields.int(),
-    endMs: fields.int(),
-    recordedEndMs: fields.int(),
-  }),
+  decode: (name, fields) => newRow(name, splitRowKey(name), fields.int(), fields.int(), fields.int()),
 }
 
 export class Suspensions {
@@ -84,8 +88,8 @@ export class Suspensions {
     const endMs = this.#meta.row.timeMs + durationMs
     if (remainingMs === 0) {
       this.remove(quota, key)
-      const row = { ...UNSAVED, quota, key, serial: ++this.#meta.row.order, endMs, recordedEndMs: endMs }
-      this.table.insert(rowKey(quota, key), row)
+      const row = newRow(rowKey(quota, key), { quota, key }, ++this.#meta.row.order, endMs, endMs)
+      this.table.insert(row.name, row)
       this.#index(row)
       return true
     }
@@ -101,15 +105,14 @@ export class Suspensions {
   remove(quota: string, key: string): void {
     const row = this.table.get(rowKey(quota, key))
     if (row === undefined) return
-    this.table.remove(rowKey(quota, key), row)
-    this.#timers.remove(row)
+    this.#removeRow(row)
     if (key === WHOLE_QUOTA) this.#pauses.delete(quota)
-    else this.#blocks.delete(rowKey(quota, key))
+    else this.#blocks.delete(row.name)
   }
 
   /** Call when the quota is deleted or is no longer per-key. */
   removeBlocks(quota: string): void {
-    for (const key of [...this.#blockedKeys(quota, '')]) this.remove(quota, key)
+    for (const name of this.#blocks.takePrefix(rowKey(quota, ''))) this.#removeRow(this.table.get(name)!)
   }
 
   /** Lists at most `limit` of the quota's blocks whose keys come after `after`. */
@@ -133,10 +136,15 @@ export class Suspensions {
     this.remove(quota, key)
   }
 
+  #removeRow(row: Suspension): void {
+    this.table.remove(row.name, row)
+    this.#timers.remove(row)
+  }
+
   #index(row: Suspension): void {
     this.#timers.add(row)
     if (row.key === WHOLE_QUOTA) this.#pauses.set(row.quota, row)
-    else this.#blocks.add(rowKey(row.quota, row.key))
+    else this.#blocks.add(row.name)
   }
 
   *#blockedKeys(quota: string, from: string): Generator<string, void> {

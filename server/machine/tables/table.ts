@@ -3,7 +3,7 @@
  * stop-the-world snapshot. Change a row in place, then call `touch`.
  */
 
-import { ChurnMap } from '../collections/churn-map.js'
+import { GenerationalMap } from '../collections/generational-map.js'
 import type { StoredTable } from '../entry.js'
 import { ROW_BYTES } from '../heap-bytes.js'
 import { type Change, DirtyRows, type Row } from './dirty-rows.js'
@@ -22,7 +22,7 @@ export interface Codec<R extends Row> {
 
 export class Table<R extends Row> implements StoredTable<R> {
   readonly #codec: Codec<R>
-  readonly #rows = new ChurnMap<string, R>()
+  readonly #rows = new GenerationalMap<string, R>()
   readonly #dirtyRows: DirtyRows<R>
   readonly #reader = new FieldReader()
   #bytes = 0
@@ -36,7 +36,7 @@ export class Table<R extends Row> implements StoredTable<R> {
     return this.#codec.name
   }
   get size(): number {
-    return this.#rows.current.size
+    return this.#rows.size
   }
   /** The estimated heap size of all rows. */
   get bytes(): number {
@@ -50,10 +50,11 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
 
   get(key: string): R | undefined {
-    return this.#rows.current.get(key)
+    return this.#rows.get(key)
   }
+  /** No row may have this key. */
   insert(key: string, row: R): void {
-    this.#rows.set(key, row)
+    this.#rows.add(key, row)
     this.#dirtyRows.insert(row)
     this.#bytes += this.bytesOf(row)
   }
@@ -73,9 +74,9 @@ export class Table<R extends Row> implements StoredTable<R> {
   resized(row: R, bytesBefore: number): void {
     this.#bytes += this.bytesOf(row) - bytesBefore
   }
-  /** Do not remove rows during iteration. */
+  /** Do not add or remove rows during iteration. */
   values(): IterableIterator<R> {
-    return this.#rows.current.values()
+    return this.#rows.all().values()
   }
 
   takeChanges(): readonly Change<R>[] {
@@ -89,10 +90,10 @@ export class Table<R extends Row> implements StoredTable<R> {
     const row = this.#codec.decode(key, reader)
     reader.done()
     row.saved = saved
-    this.#rows.set(key, row)
+    this.#rows.load(key, row)
     this.#bytes += this.bytesOf(row)
   }
   rows(): IterableIterator<readonly [string, R]> {
-    return this.#rows.current.entries()
+    return this.#rows.all().entries()
   }
 }

@@ -9,6 +9,7 @@ import {
   QUOTA_DEFAULTS,
   type QuotaSpec,
 } from '@leasehold/protocol'
+import { QuotaLinks } from '../../../machine/quotas/quota-links.js'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
@@ -184,7 +185,7 @@ class QuotaModel implements Model<QuotaSpec> {
       quota === undefined ? [] : [quota, ...chain(table.get(quota.spec.parent ?? ''))]
     this.#caller = caller
     this.#tree = {
-      quotas: { table, get: (name) => table.get(name) ?? null, live: () => table.values(), chain },
+      quotas: { table, get: (name) => table.get(name) ?? null, links: new QuotaLinks(specs), chain },
       // If the caller may not read the format, the server decides.
       meta: { row: { format: format ?? FORMATS.max } },
       limits: LIMITS,
@@ -209,6 +210,7 @@ class QuotaModel implements Model<QuotaSpec> {
   }
 
   apply({ name, after }: QuotaChange): void {
+    this.#tree.quotas.links.set(name, after)
     if (after === null) return void this.#quotas.delete(name)
     const { spec: before, outstanding = 0 } = this.#quotas.get(name) ?? {}
     this.#addOutstanding(before?.parent ?? null, -outstanding)
