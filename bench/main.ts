@@ -5,6 +5,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { COSTS_ABOUT, runCosts } from './costs/costs.js'
 import { BENCH } from './limits.js'
 import { profileDriver, profilesText } from './measure/profile.js'
 import { type Options, parseOptions, UsageError, usage } from './options.js'
@@ -60,10 +61,11 @@ async function compare(a: string, b: string): Promise<void> {
 async function main(argv: readonly string[]): Promise<number> {
   const excluded = SCENARIOS.filter((scenario) => scenario.optIn).map(({ name }) => name)
   const help = usage(
-    SCENARIOS.map(({ name, about }) => [name, about]),
-    excluded,
+    [...SCENARIOS.map(({ name, about }) => [name, about] as const), ['costs', COSTS_ABOUT]],
+    [...excluded, 'costs'],
   )
   try {
+    if (argv[0] === 'costs') return await runCosts(argv.slice(1))
     const options = parseOptions(
       argv,
       SCENARIOS.map(({ name }) => name),

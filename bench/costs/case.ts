@@ -1,0 +1,31 @@
+/** What the costs benchmark measures. */
+import type { MessageWith, OPERATIONS } from '@leasehold/protocol'
+import type { FilledCluster } from './cluster.js'
+
+type Declared = typeof OPERATIONS
+/** The names of the operations whose declarations have these properties. */
+export type NamesWith<Properties> = {
+  [Name in keyof Declared]: Declared[Name]['number'] extends MessageWith<Properties>['op'] ? Name : never
+}[keyof Declared]
+
+export interface Round {
+  /** Only this is measured. It executes the operation as often as the round was prepared for. */
+  run(): unknown
+  cleanUp?(): void
+}
+
+export interface Case {
+  /** Tells the cases of one operation apart. */
+  readonly variant?: string
+  /** The table with which its cost is known to grow. */
+  readonly growsWith?: string
+  /** It takes too long to be batched. */
+  readonly slow?: true
+  /** It removes filled rows, so it runs once, after all other cases. */
+  readonly destructive?: true
+  prepare(cluster: FilledCluster, count: number): Round
+}
+
+/** An operation needs at least one case. */
+export type Cases = readonly [Case, ...Case[]]
+export type CaseOptions = Omit<Case, 'prepare'>
