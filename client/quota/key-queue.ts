@@ -18,8 +18,8 @@
  *   polling  -> sent, when the next poll is due, or at once if the denied take has left or the queue is woken.
  *   refused  Like polling, but the poll does not wait, because the member would refuse it even if the key had tokens.
  *   backoff  -> sent, when the backoff ends.
- *   inDoubt  -> sent, when the backoff ends, as another attempt of the same request; backoff, if its takes have all
- *            left, and AbandonedTakes then refunds it.
+ *   inDoubt  -> sent, when the state that it replaced would be, as another attempt of the same request; that state, if
+ *            the request's takes have all left, and AbandonedTakes then refunds it.
  *
  * In any state but sent, a queue without takes is dropped. What the replies have shown is in key-replies.ts.
  */
@@ -93,14 +93,20 @@ interface Sent extends Request {
   isPeeking: boolean
 }
 
-type State =
+/** The states without a request. */
+type Unsent =
   | { readonly kind: 'ready' }
-  | Sent
   | { readonly kind: 'polling' | 'refused'; readonly take: KeyTake }
   | { readonly kind: 'backoff'; readonly untilMs: number }
-  | ({ readonly kind: 'inDoubt'; readonly untilMs: number } & Request)
 
-const READY: State = { kind: 'ready' }
+interface InDoubt extends Request {
+  readonly kind: 'inDoubt'
+  readonly replaced: Unsent
+}
+
+type State = Unsent | Sent | InDoubt
+
+const READY: Unsent = { kind: 'ready' }
 
 const isWaiting = ({ waiting }: Queued<KeyTake>): boolean => waiting
 
@@ -209,7 +215,7 @@ export class KeyQueue {
     wheel.clear(this.#alarm)
     if (this.#state.kind === 'inDoubt' && !this.#state.batch.some(isWaiting)) {
       this.#deps.abandonedTakes.add(this.#state.call)
-      this.#state = { kind: 'backoff', untilMs: this.#state.untilMs }
+      this.#state = this.#state.replaced
     }
     if (this.#state.kind === 'sent') {
       const { call, batch } = this.#state
@@ -237,15 +243,11 @@ export class KeyQueue {
 
   /** When the state allows the next request. */
   #dueMs(first: Queued<KeyTake>): number {
-    const state = this.#state
-    const polls =
-      ((state.kind === 'polling' || state.kind === 'refused') && state.take === first) || !canWait(this.#deps)
-    const backoffUntilMs = state.kind === 'backoff' || state.kind === 'inDoubt' ? state.untilMs : 0
-    return Math.max(backoffUntilMs, polls ? this.#nextPollMs(first) : 0)
-  }
-
-  #nextPollMs(take: Queued<KeyTake>): number {
-    return this.#replies.nextPollMs(take, take.timeout.deadlineMs, this.#owner.pollMs)
+    const state = this.#state.kind === 'inDoubt' ? this.#state.replaced : this.#state
+    const backoffUntilMs = state.kind === 'backoff' ? state.untilMs : 0
+    const polls = (state.kind === 'polling' || state.kind === 'refused') && state.take === first
+    if (!polls && canWait(this.#deps)) return backoffUntilMs
+    return Math.max(backoffUntilMs, this.#replies.nextPollMs(first, first.timeout.deadlineMs, this.#owner.pollMs))
   }
 
   #batch(first: Queued<KeyTake>): Queued<KeyTake>[] {
@@ -347,14 +349,12 @@ export class KeyQueue {
     const first = batch[0]!
     const isRefused = error.code === 'LIMIT_REACHED' && call.waits
     const backsOff = error.retryable && !isRefused && error.code !== 'ABORTED' && error.code !== 'CLOSED'
-    const untilMs = backsOff ? clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0) : 0
-    if ((error.retryable || error.code === 'ABORTED') && abandonedTakes.concerns(call))
-      this.#state = { kind: 'inDoubt', call, batch, untilMs: isRefused ? this.#nextPollMs(first) : untilMs }
-    else {
-      abandonedTakes.add(call)
-      if (isRefused) this.#state = { kind: 'refused', take: first }
-      else this.#state = backsOff ? { kind: 'backoff', untilMs } : READY
-    }
+    let next: Unsent = isRefused ? { kind: 'refused', take: first } : READY
+    if (backsOff)
+      next = { kind: 'backoff', untilMs: clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0) }
+    const isInDoubt = (error.retryable || error.code === 'ABORTED') && abandonedTakes.concerns(call)
+    this.#state = isInDoubt ? { kind: 'inDoubt', call, batch, replaced: next } : next
+    if (!isInDoubt) abandonedTakes.add(call)
     if (backsOff) this.#replies.failed(error)
     else if (error.code === 'INVALID_ARGUMENT') {
       // It concerns one cost or plan, so a batch is retried one take at a time.

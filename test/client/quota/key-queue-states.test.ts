@@ -199,17 +199,22 @@ t.test('a request in doubt is continued after the backoff, or looked up once its
   )
 })
 
-t.test('a request in doubt that is refused is continued when the next poll is due', async (t) => {
-  const { world, member, start, sentWithin } = setUp(t, HOUR_MS)
-  member.answer = (request) => (waits(request) ? [QUEUED] : denied(HOUR_MS))
-  start()
-  t.strictSame(await sentWithin(100), ['ask', 'wait'])
-  const { id, attempt, connection } = world.got(OP.take)[1]!
-  connection.reply([id, attempt, REFUSED[0], REFUSED.slice(1)])
-  t.strictSame(await sentWithin(800), [])
-  t.strictSame(await sentWithin(200), ['ask', 'wait'])
-  t.equal(world.got(OP.take)[2]!.id, id)
-})
+for (const isWoken of [false, true])
+  t.test(
+    `a request in doubt that is refused is continued ${isWoken ? 'when woken' : 'at the next poll'}`,
+    async (t) => {
+      const { world, time, client, member, start, sentWithin } = setUp(t, HOUR_MS)
+      member.answer = (request) => (waits(request) ? [QUEUED] : denied(HOUR_MS))
+      start()
+      t.strictSame(await sentWithin(100), ['ask', 'wait'])
+      const { id, attempt, connection } = world.got(OP.take)[1]!
+      connection.reply([id, attempt, REFUSED[0], REFUSED.slice(1)])
+      t.strictSame(await sentWithin(isWoken ? 100 : 800), [])
+      if (isWoken) await time.until(client.resetKey('q', 'k'))
+      t.strictSame(await sentWithin(200), ['ask', 'wait'])
+      t.equal(world.got(OP.take)[2]!.id, id)
+    },
+  )
 
 t.test('a take that follows an unblock is not rejected on the reply from before it', async (t) => {
   const { world, time, quota, member, start } = setUp(t, 0)
