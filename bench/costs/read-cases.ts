@@ -13,6 +13,7 @@ import {
   TenantShards,
 } from '@leasehold/server/intake'
 import { mergeSummaries, QUOTA_LIMITS, SpaceSaving } from '@leasehold/server/quota'
+import { ClientMemory } from '#server/intake/client-memory.js'
 import { LeaseSearches } from '#server/intake/lease-searches.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
 import type { Clock } from '#server/ports/index.js'
@@ -68,7 +69,8 @@ function history(variant: string, query: Partial<PageQuery>, by: 'admin' | 'team
   const read = (cluster: FilledCluster) => {
     const { store } = cluster
     const replica = { status: { clusterId: 'costs' }, history: store.history, readEvents: store.readEvents.bind(store) }
-    const intake = { replica, historyReads: 0, limits: INTAKE_LIMITS } as unknown as Intake
+    const memory = new ClientMemory(INTAKE_LIMITS.clientBytesMax)
+    const intake = { replica, memory, historyReads: 0, limits: INTAKE_LIMITS } as unknown as Intake
     return readHistoryPage(intake, cluster[by], { name: null, prefix: null, cursor: null, limit: PAGE_ROWS, ...query })
   }
   return reading(read, { variant, slow: true })
