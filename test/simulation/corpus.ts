@@ -1,10 +1,11 @@
 /** The simulations that the gate runs, as listed in corpus.txt. */
 import { readFileSync } from 'node:fs'
 import type { EngineName } from './engines/engine.js'
-import { type Scenario, testSeeds } from './test-seeds.js'
+import { SCENARIOS, type Scenario, testSeeds } from './test-seeds.js'
 
 const CORPUS = 'test/simulation/corpus.txt'
-const ENTRY = /^(raft|etcd) +(mixed|allowances) +([1-9]\d*)(?:\s|$)/
+const ANY_SCENARIO = SCENARIOS.join('|')
+const ENTRY = new RegExp(`^(raft|etcd) +(${ANY_SCENARIO}) +([1-9]\\d*)(?:\\s|$)`)
 
 /** Defines a test of the entries for one engine and scenario. */
 export function testCorpus(engine: EngineName, scenario: Scenario): void {
@@ -12,8 +13,7 @@ export function testCorpus(engine: EngineName, scenario: Scenario): void {
   const seeds = lines.flatMap((line, at) => {
     if (line.trim() === '' || line.startsWith('#')) return []
     const entry = ENTRY.exec(line)
-    if (entry === null)
-      throw new Error(`${CORPUS}:${at + 1}: expected "raft|etcd mixed|allowances SEED", got "${line}"`)
+    if (entry === null) throw new Error(`${CORPUS}:${at + 1}: expected "raft|etcd ${ANY_SCENARIO} SEED", got "${line}"`)
     return entry[1] === engine && entry[2] === scenario ? [Number(entry[3])] : []
   })
   testSeeds({ engine, scenario, seeds, twice: 1, exhaustive: true })

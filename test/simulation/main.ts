@@ -2,8 +2,8 @@
  * The simulator's command line:
  *
  *   npm run sim -- [--engine raft|etcd] [--seeds N] [--from S] [--minutes M] [--lanes THREADS] [--once] [--stop]
- *                  [--sizes 1,3,5] [--allowances]
- *   npm run sim -- [--engine raft|etcd] --seed S [--allowances] [--history FILE]
+ *                  [--sizes 1,3,5] [--allowances | --takes denials|changes]
+ *   npm run sim -- [--engine raft|etcd] --seed S [--allowances | --takes denials|changes] [--history FILE]
  *
  * Runs N seeds, or as many as fit in M minutes. Each seed runs twice to check determinism, unless --once is given.
  * --stop ends the run at the first failure. A failure prints the violation, the latest events and a replay command.
@@ -13,9 +13,10 @@ import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
 import { ENGINE_NAMES } from './engines/engine.js'
-import { type RunOptions, report, SIZES, Summary } from './seeds.js'
-import type { Outcome } from './simulation.js'
+import { type RunOptions, report, SIZES, summaryFor } from './seeds.js'
+import type { Outcome, Run } from './simulation.js'
 import { SimulationWorker } from './simulation-worker.js'
+import { TAKE_SCENARIOS } from './takes/scenarios.js'
 
 const SHOWN_MAX = 10
 const LANES_MAX = 64
@@ -47,6 +48,7 @@ function parseOptions(args: readonly string[]): CliOptions | null {
       lanes: { type: 'string', default: String(Math.min(2, availableParallelism())) },
       once: { type: 'boolean', default: false },
       allowances: { type: 'boolean', default: false },
+      takes: { type: 'string' },
       stop: { type: 'boolean', default: false },
       sizes: { type: 'string', default: SIZES.join() },
     },
@@ -62,16 +64,18 @@ function parseOptions(args: readonly string[]): CliOptions | null {
   const history = file !== null
   const engine = ENGINE_NAMES.find((name) => name === values.engine)
   if (engine === undefined || !integers || !(minutes > 0) || lanes > LANES_MAX || (history && !one)) return null
-  return { engine, seeds, from, minutes, lanes, sizes, twice: !once, stop, allowances, history, file }
+  const takes = TAKE_SCENARIOS.find((name) => name === values.takes)
+  if (values.takes !== undefined && (takes === undefined || allowances || history)) return null
+  return { engine, seeds, from, minutes, lanes, sizes, twice: !once, stop, allowances, takes, history, file }
 }
 
 /** Runs all seeds on a pool of threads, until done or interrupted. */
 function runAll(
-  { engine, seeds, from, minutes, lanes, sizes, twice, stop, allowances = false, history = false }: CliOptions,
-  onOutcome: (outcome: Outcome) => void,
+  { engine, seeds, from, minutes, lanes, sizes, twice, stop, takes, allowances = false, history = false }: CliOptions,
+  onOutcome: (outcome: Run) => void,
   interrupted: AbortSignal,
 ): Promise<void> {
-  const options: RunOptions = { engine, sizes, twice, allowances, history }
+  const options: RunOptions = { engine, sizes, twice, allowances, takes, history }
   const untilMs = performance.now() + minutes * 60_000
   let last = from + seeds
   let next = from
@@ -96,21 +100,21 @@ async function main(): Promise<number> {
   const cli = parseOptions(process.argv.slice(2))
   if (cli === null) {
     console.error(
-      '--engine takes raft or etcd, --seeds, --from, --lanes and --sizes take positive integers (at most 64 lanes), --minutes takes a positive number, and --history requires --seed',
+      '--engine takes raft or etcd, --seeds, --from, --lanes and --sizes take positive integers (at most 64 lanes), --minutes takes a positive number, --history requires --seed, and --takes takes denials or changes and excludes --allowances and --history',
     )
     return 2
   }
   const startMs = performance.now()
-  const summary = new Summary(cli.engine)
+  const summary = summaryFor(cli)
   const interrupt = new AbortController()
   process.once('SIGINT', () => interrupt.abort())
   const progress = setInterval(
     () => console.log(`${summary.passed} passed, ${summary.failed} failed so far`),
     PROGRESS_MS,
   )
-  const onOutcome = (outcome: Outcome): void => {
+  const onOutcome = (outcome: Run): void => {
     summary.add(outcome)
-    if (cli.file !== null) writeFileSync(cli.file, outcome.history)
+    if (cli.file !== null) writeFileSync(cli.file, (outcome as Outcome).history)
     if (outcome.violation !== null && summary.failed <= SHOWN_MAX) console.log(report(outcome, cli.sizes))
   }
   await runAll(cli, onOutcome, interrupt.signal)

@@ -25,6 +25,8 @@ export interface Plan {
     readonly tailEntries: number
   }
   readonly raft: Partial<RaftLimits>
+  /** Only the take scenarios change it. */
+  readonly electionTimeoutMs?: number
 }
 
 const SIMULATED_MS = 120_000

@@ -3,7 +3,8 @@ import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowan
 import { NO_PROGRESS, type ProgressCounts } from './checkers/progress.js'
 import type { EngineName } from './engines/engine.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
-import { type Outcome, type SimulationOptions, simulate } from './simulation.js'
+import { type Outcome, type Run, type SimulationOptions, simulate } from './simulation.js'
+import { simulateTakes, type TakeScenario, TakeSummary } from './takes/scenarios.js'
 
 /** Minimum simulated duration of every run. */
 export const SIMULATED_MS_MIN = 120_000
@@ -23,46 +24,62 @@ const EXAMPLES_MAX = 3
 export interface RunOptions extends SimulationOptions {
   /** Run each seed twice and require identical traces. */
   readonly twice: boolean
+  /** Run a take scenario instead of the lease workloads. */
+  readonly takes?: TakeScenario | undefined
 }
 
 /** Weighted toward three members, the most common size in production. */
 export const SIZES: readonly number[] = [1, 3, 3, 3, 5]
 
+const withFailure = <T extends Run>(run: T, what: string): T => ({
+  ...run,
+  violation: { step: run.steps, atMs: run.simulatedMs, what },
+})
+
+async function checkDeterminism<T extends Run>(twice: boolean, run: () => Promise<T>): Promise<T> {
+  const first = await run()
+  if (first.violation !== null || !twice) return first
+  const { hash } = await run()
+  return hash === first.hash ? first : withFailure(first, `not deterministic: trace hashes ${first.hash} and ${hash}`)
+}
+
+/** Runs a seed of the lease workloads. */
 export async function runSeed(seed: number, { twice, ...options }: RunOptions): Promise<Outcome> {
-  const outcome = await simulate(seed, options)
-  const failure = (what: string): Outcome => ({
-    ...outcome,
-    violation: { step: outcome.steps, atMs: outcome.simulatedMs, what },
-  })
-  if (outcome.violation !== null) return outcome
-  if (twice) {
-    const second = await simulate(seed, options)
-    if (second.hash !== outcome.hash)
-      return failure(`not deterministic: trace hashes ${outcome.hash} and ${second.hash}`)
-  }
-  if (outcome.simulatedMs < SIMULATED_MS_MIN) return failure('the simulation was too short')
-  return outcome
+  const outcome = await checkDeterminism(twice, () => simulate(seed, options))
+  const isTooShort = outcome.violation === null && outcome.simulatedMs < SIMULATED_MS_MIN
+  return isTooShort ? withFailure(outcome, 'the simulation was too short') : outcome
+}
+
+/** Runs a seed of any scenario. */
+export function runScenario(seed: number, options: RunOptions): Promise<Run> {
+  const { takes, twice } = options
+  if (takes === undefined) return runSeed(seed, options)
+  return checkDeterminism(twice, () => simulateTakes(seed, takes, options))
+}
+
+/** Returns a summary for the results of `runScenario` with the same options. */
+export function summaryFor({ engine, takes }: RunOptions): RunSummary {
+  return takes === undefined ? new Summary(engine) : new TakeSummary(takes, engine)
+}
+
+export interface RunSummary extends Pick<Summary, 'passed' | 'failed' | 'coverageGaps' | 'allGaps' | 'lines'> {
+  add(run: Run): void
 }
 
 /** Returns the command that replays a seed. It includes the sizes, because they affect what the seed does. */
-export function replayCommand(
-  seed: number,
-  sizes: readonly number[],
-  engine: EngineName = 'raft',
-  allowances = false,
-): string {
+export function replayCommand(seed: number, sizes: readonly number[], engine: EngineName = 'raft', flags = ''): string {
   const chosen = sizes.join() === SIZES.join() ? '' : ` --sizes ${sizes.join()}`
-  const scenario = `${engine === 'raft' ? '' : ` --engine ${engine}`}${allowances ? ' --allowances' : ''}`
+  const scenario = `${engine === 'raft' ? '' : ` --engine ${engine}`}${flags && ` ${flags}`}`
   return `npm run sim -- --seeds 1 --from ${seed}${chosen}${scenario}`
 }
 
 /** Formats a violation and the events before it. test/mutants/runner.ts parses the first line. */
-export function report({ engine, seed, violation, lastEvents, allowances }: Outcome, sizes: readonly number[]): string {
+export function report({ engine, seed, violation, lastEvents, flags }: Run, sizes: readonly number[]): string {
   const { step, atMs, what } = violation!
   return [
     `seed ${seed} fails at step ${step}, ${atMs.toFixed(3)} ms: ${what}`,
     ...lastEvents.slice(-EVENTS_SHOWN).map((line) => `  ${line}`),
-    `  replay: ${replayCommand(seed, sizes, engine, Boolean(allowances))}`,
+    `  replay: ${replayCommand(seed, sizes, engine, flags)}`,
   ].join('\n')
 }
 

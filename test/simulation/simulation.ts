@@ -72,13 +72,20 @@ const ENGINES: Readonly<Record<EngineName, (deps: EngineDeps, rng: Prng) => Engi
   etcd: (deps, rng) => new EtcdEngine(deps, rng),
 }
 
-export interface Outcome {
+/** The result of one seed, in any scenario. */
+export interface Run {
   readonly engine: EngineName
   readonly seed: number
   readonly violation: Violation | null
   readonly hash: string
   readonly simulatedMs: number
   readonly steps: number
+  readonly lastEvents: readonly string[]
+  /** The flags of `npm run sim` that select the scenario. */
+  readonly flags: string
+}
+
+export interface Outcome extends Run {
   readonly operations: number
   readonly executed: number
   readonly entries: number
@@ -99,7 +106,6 @@ export interface Outcome {
   readonly progress: ProgressCounts
   readonly leaders: number
   readonly injected: FaultCounts
-  readonly lastEvents: readonly string[]
   /** Lease names checked for linearizability. */
   readonly names: number
   /** Lease names that got no verdict within the step limit. */
@@ -461,6 +467,7 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
     leaders: sim.leadership.leaderCount,
     injected: sim.nemesis.injected,
     lastEvents: trace.last(),
+    flags: options.allowances ? '--allowances' : '',
     names,
     undecided,
     history: options.history ? history : '',

@@ -1,11 +1,19 @@
 /** Runs simulations as a test. */
 import t from '#tap'
 import type { EngineName } from './engines/engine.js'
-import { report, SIZES, Summary } from './seeds.js'
+import { report, SIZES, summaryFor } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
+import { TAKE_SCENARIOS } from './takes/scenarios.js'
 
-/** `mixed` has the lease, quota and pool workloads. */
-export type Scenario = 'mixed' | 'allowances'
+/** What each scenario checks. `mixed` has the lease, quota and pool workloads. */
+const SUBJECTS = {
+  mixed: 'invariants hold under faults, the cluster recovers',
+  allowances: 'allowances hold under faults, the cluster recovers',
+  denials: 'a take is denied only for lack of tokens, a denial costs nothing',
+  changes: 'no member answers from an outdated allowance',
+} as const
+export type Scenario = keyof typeof SUBJECTS
+export const SCENARIOS = Object.keys(SUBJECTS)
 
 export interface SeedTest {
   readonly engine: EngineName
@@ -19,14 +27,14 @@ export interface SeedTest {
 
 /** Defines a test that runs the seeds until one fails. */
 export function testSeeds({ engine, scenario, seeds, twice, exhaustive = false }: SeedTest): void {
-  const allowances = scenario === 'allowances'
-  const subject = allowances ? 'allowances' : 'invariants'
-  t.test(`on ${engine}, ${subject} hold under faults, the cluster recovers, and runs are deterministic`, async (t) => {
-    const summary = new Summary(engine)
+  const takes = TAKE_SCENARIOS.find((name) => name === scenario)
+  const options = { engine, sizes: SIZES, allowances: scenario === 'allowances', takes, twice: false }
+  t.test(`on ${engine}, ${SUBJECTS[scenario]}, and runs are deterministic`, async (t) => {
+    const summary = summaryFor(options)
     const worker = new SimulationWorker()
     t.teardown(() => worker.end())
     for (const seed of seeds) {
-      const outcome = (await worker.run(seed, { engine, sizes: SIZES, allowances, twice: summary.passed < twice }))!
+      const outcome = (await worker.run(seed, { ...options, twice: summary.passed < twice }))!
       summary.add(outcome)
       if (outcome.violation !== null) return void t.fail(report(outcome, SIZES))
     }

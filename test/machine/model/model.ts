@@ -12,6 +12,7 @@ import type {
   HistoryEvent,
   HolderView,
   KeyBlock,
+  KeyPlanSet,
   LeaseView,
   LossReason,
   Message,
@@ -221,7 +222,10 @@ export class Model extends ModelGrants {
     return this.executed.find((one) => one.incarnation === incarnation)?.batch ?? 0
   }
 
-  once(c: Acquire | Revoke | QuotaSet | QuotaPause | KeyBlock, run: (r: RequestRecord | null) => Reply): Reply {
+  once(
+    c: Acquire | Revoke | QuotaSet | QuotaPause | KeyBlock | KeyPlanSet,
+    run: (r: RequestRecord | null) => Reply,
+  ): Reply {
     if (c.request === null) return run(null)
     const { scope, key, lowest, knownMs } = c.request
     const { principal } = c

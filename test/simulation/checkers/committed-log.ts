@@ -32,7 +32,7 @@ interface CommittedEntry {
 }
 
 /** Called when an entry is applied for the first time, by the member named `by`. */
-export type OnCommitted = (entry: Entry, by: string) => void
+export type OnCommitted = (entry: Entry, by: string, applied: ApplyResult) => void
 
 export class CommittedLog {
   /** Highest index for which any member has sent a reply. */
@@ -108,7 +108,7 @@ export class CommittedLog {
   #commit(by: string, entry: Entry, fingerprint: string, applied: ApplyResult, outcome: string): void {
     this.#entries.push({ entry, fingerprint, outcome, digest: null })
     this.#trace.note(this.#scheduler.nowMs, 'commit', by, entry.term, entry.index, entry.timeMs, entry.commands.length)
-    this.#onCommitted(entry, by)
+    this.#onCommitted(entry, by, applied)
     const expected = serializeResult({ ...this.model.apply(entry), drawn: applied.drawn, moreDue: applied.moreDue })
     this.#invariants.check(
       expected === outcome,

@@ -71,6 +71,8 @@ export interface Engine {
   startup(member: Member, context: ProcessContext): Startup
   /** Called when a process has ended, with the error if it exited by itself. */
   onExit(member: Member, error: Error | null): void
+  /** Makes each write to the log take up to about `ms` longer, on a cluster that stays healthy. */
+  slowDownWrites(ms: number): void
   /** Whether the member is left out of the cluster until an operator adds it. */
   isExcluded(member: Member): boolean
   /** False only if no leader can commit anything now. */

@@ -5,11 +5,12 @@
 import { type Etcd, silent, type Telemetry } from '@leasehold/server/ports'
 import { openStore, StorageError } from '@leasehold/server/storage'
 import { ETCD_LIMITS, type EtcdLimits, EtcdSession, Keys } from '#server/etcd/index.js'
+import { electionLimits } from '#server/etcd/limits.js'
 import { isEmpty } from '#server/member/bootstrap.js'
 import { type EtcdMemberOptions, joinEtcdCluster, openEtcdLog } from '#server/member/etcd-lifecycle.js'
 import { EtcdKeysChecker } from '../checkers/etcd-keys.js'
 import { RATE_ERROR } from '../env/clocks.js'
-import { LATE_MS_MAX, LATENCY_MS_MAX, SimulatedEtcd } from '../env/etcd.js'
+import { LATE_MS_MAX, LATENCY_MS, LATENCY_MS_MAX, SimulatedEtcd } from '../env/etcd.js'
 import type { Member } from '../env/member.js'
 import type { Prng } from '../env/prng.js'
 import { EtcdFaults } from '../nemesis/etcd-faults.js'
@@ -52,10 +53,11 @@ export class EtcdEngine implements Engine {
   /** The most that a leader's measured latency has added to `etcdSilenceMs` since one could last commit. */
   #extensionMs = 0
 
-  constructor(deps: EngineDeps, rng: Prng) {
+  /** By default, the limits are chosen at random. */
+  constructor(deps: EngineDeps, rng: Prng, limits = chooseLimits(rng)) {
     this.#deps = deps
     this.#rng = rng
-    this.#limits = chooseLimits(rng)
+    this.#limits = limits
     this.#compact = rng.chance(0.5)
     this.#etcd = new SimulatedEtcd(deps, rng.fork())
     this.checker = new EtcdKeysChecker(deps, this.#etcd.model, KEYS)
@@ -86,7 +88,9 @@ export class EtcdEngine implements Engine {
         if (event === 'snapshot installed') this.#deps.count('snapshot installed')
       },
     }
-    const session = new EtcdSession({ etcd, prefix: KEYS.prefix, clock, random, telemetry, limits: this.#limits })
+    const { electionTimeoutMs } = this.#deps.plan
+    const limits = { ...this.#limits, ...electionLimits(electionTimeoutMs) }
+    const session = new EtcdSession({ etcd, prefix: KEYS.prefix, clock, random, telemetry, limits })
     this.#sessions.set(member, session)
     const settings = { memberId, address: addressOf(member.peer), compact: this.#compact }
     const options: EtcdMemberOptions = { ...settings, session, disk, random, fatal, onWaiting: () => {} }
@@ -107,6 +111,10 @@ export class EtcdEngine implements Engine {
     const removed =
       /was removed while|now runs as member/.test(error.message) && this.checker.wasUnregistered(member.peer)
     this.#deps.invariants.check(removed, () => `${member.name} exits without a cause: ${error.stack}`)
+  }
+
+  slowDownWrites(ms: number): void {
+    this.#etcd.model.faults.latencyMs = [LATENCY_MS[0] + ms / 4, LATENCY_MS[1] + ms / 2]
   }
 
   isExcluded(): boolean {

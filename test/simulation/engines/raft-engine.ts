@@ -55,13 +55,18 @@ export class RaftEngine implements Engine {
         const { durable, seedPeers } = this.#directories.get(member.peer)!
         const store = this.#watch(opened, member, durable)
         const transport = plan.members === 1 ? null : createTransport()
-        const log = new RaftLog({ store, clock, random, telemetry, fatal, seedPeers, limits: plan.raft, transport })
+        const settings = { seedPeers, limits: plan.raft, electionTimeoutMs: plan.electionTimeoutMs }
+        const log = new RaftLog({ ...settings, store, clock, random, telemetry, fatal, transport })
         return { store, log }
       },
     }
   }
 
   onExit(): void {}
+
+  slowDownWrites(ms: number): void {
+    for (const { disk } of this.#deps.members) disk.latencyMs = ms / 2
+  }
 
   isExcluded({ peer }: Member): boolean {
     return !this.#deps.leadership.configurations[0]!.voters.includes(peer)

@@ -58,8 +58,9 @@ export class ClientMachine {
     links.machines.add(this)
   }
 
-  createClient(options: Omit<ClientOptions, 'endpoints'>): Client {
-    const members = new Map(this.#links.members.map((member) => [urlOf(member.name), member]))
+  /** The client's endpoints are those of `known`. */
+  createClient(options: Omit<ClientOptions, 'endpoints'>, known = this.#links.members): Client {
+    const members = new Map(known.map((member) => [urlOf(member.name), member]))
     const dial = this.#options.slowHandshake ? this.#dialSlowly : this.#dial
     return createClient(
       { ...options, endpoints: [...members.keys()] },

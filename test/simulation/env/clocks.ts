@@ -13,7 +13,7 @@ export const START_WALL_MS = Date.UTC(2026, 0, 1)
 /** Maximum error of a wall clock at the start. */
 export const WALL_SKEW_MS = 5_000
 const LATE_MS = 1
-const LATE_MS_MAX = 12
+export const LATE_MS_MAX = 12
 
 /** A machine's hardware clock, which outlives its processes. */
 export class Oscillator {

@@ -8,7 +8,7 @@ import type { Prng } from './prng.js'
 import type { Process } from './process.js'
 
 const WRITE_MS = 0.3
-const WRITE_MS_MAX = 15
+export const WRITE_MS_MAX = 15
 const SLOW_MS = 60
 const SLOW_MS_MAX = 900
 
@@ -26,6 +26,8 @@ export class SimulatedDisk {
   /** Whether a write of the latest process has failed. */
   writeFailed = false
   memory = new MemoryDisk()
+  /** Added to every write, as on network storage. Unlike `slow`, this is not a fault. */
+  latencyMs = 0
   slow = false
   full = false
   /** Fails the next write only. */
@@ -114,7 +116,7 @@ export class SimulatedDisk {
       }
       const go = (): void => {
         const ms = this.slow ? this.#rng.tailed(SLOW_MS, SLOW_MS_MAX) : this.#rng.tailed(WRITE_MS, WRITE_MS_MAX)
-        process.after(ms, () =>
+        process.after(this.latencyMs + ms, () =>
           this.#hanging === null ? finish() : this.#hanging.push(() => process.after(0, finish)),
         )
       }
