@@ -11,7 +11,10 @@ export {
   SERIES_KINDS,
   type SeriesKind,
   sumRows,
+  sumWaiting,
   type TakeCounts,
+  type WaitingRow,
+  type WaitingTakes,
   wireCodeOf,
 } from '../quota/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'

@@ -66,7 +66,12 @@ export class MemberQuotas implements QuotaService {
     this.#clock = clock
     this.#replies = replies
     this.#validator = validator
-    this.activity = new QuotaActivity(secret, (name) => replica.state.quota(name)?.made ?? -1, caches.deniedKeys)
+    this.activity = new QuotaActivity(
+      secret,
+      (name) => replica.state.quota(name)?.made ?? -1,
+      caches.deniedKeys,
+      this.waiting.bind(this),
+    )
     this.#catchUps = new CatchUps(replica, replies)
     this.#open = new OpenTakes(clock, replies, budget)
     this.#rates = new Rates({

@@ -42,11 +42,12 @@ function errorRegions(): Regions {
 
 /** One region per metric type, from the text that `/metrics` serves. */
 async function metricRegions(): Promise<Regions> {
-  // A pool is needed for the pool metrics to show their labels.
+  // A pool and a quota are needed for their metrics to show their labels.
   const pools = [{ pool: 'example', up: 0, down: 0, waiting: 0, frozen: 0 }]
   const exposition = await new ServerTelemetry(pino({ enabled: false })).text({
     engine: 'raft',
     leaderChanges: 0,
+    waiting: [['example', 0, 0]],
     pools,
   })
   const items: Record<string, string[]> = {}

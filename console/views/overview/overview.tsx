@@ -88,7 +88,7 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
       <Stat label="Leases" note="live">
         {formatNumber(leases)}
       </Stat>
-      <Stat label="Waiters" note="queued">
+      <Stat label="Waiters" note="for leases">
         {formatNumber(waiters)}
       </Stat>
       {takenAtMs === null ? (

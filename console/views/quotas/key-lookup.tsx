@@ -1,4 +1,4 @@
-/** Looks up one key of a per-key quota: its denials, limits, plan and block. A lookup takes no tokens. */
+/** Looks up one key of a per-key quota: its denials, waiting takes, limits, plan and block. A lookup takes no tokens. */
 import type { Body } from '@leasehold/server/bodies'
 import { Fragment, type JSX } from 'preact'
 import { useState } from 'preact/hooks'
@@ -22,7 +22,7 @@ import {
   type Quota,
   type Top,
 } from './model.js'
-import { DenialBadges, Level, QuotaLink } from './parts.js'
+import { DenialBadges, Level, QuotaLink, Waiting } from './parts.js'
 
 type KeyState = Body<'KeyState'>
 
@@ -101,7 +101,10 @@ function Key({ quota, quotaKey, top, under }: KeyProps): JSX.Element {
   const poll = usePoll<KeyState>(under === undefined ? null : resource)
   const recent = top?.keys[0]
   const isIdle =
-    recent !== undefined && recent.ratePerS <= recent.errorPerS && recent.denied + recent.shadowDenied === 0
+    recent !== undefined &&
+    recent.ratePerS <= recent.errorPerS &&
+    recent.denied + recent.shadowDenied === 0 &&
+    !recent.waiting
   const redirect = quota.keys.find(([key]) => key === quotaKey)?.[1]
   // Every string is a valid key with a full bucket, so a typo would look like a healthy customer.
   const isUnused = isIdle && redirect === undefined && poll.data !== undefined && looksUnused(poll.data)
@@ -115,6 +118,8 @@ function Key({ quota, quotaKey, top, under }: KeyProps): JSX.Element {
               {recent === undefined ? '…' : <DenialBadges {...recent} error={top!.deniedError} />}
               <span class="muted">{formatCounted(top)}</span>
             </dd>
+            <dt>Waiting</dt>
+            <dd>{recent === undefined ? '…' : <Waiting waiting={recent.waiting} />}</dd>
             <dt>Remaining</dt>
             <dd>
               {blockedMs !== undefined && <Badge tone="bad">Blocked for {formatDuration(blockedMs)}</Badge>}

@@ -1,11 +1,11 @@
 /** How a quota's name, state and level appear, in the list and on its page. */
 import type { JSX } from 'preact'
 import { href } from '../../app/route.js'
-import { formatNumber } from '../../ui/format.js'
+import { formatDuration, formatNumber } from '../../ui/format.js'
 import { Meter } from '../../ui/layout.js'
 import { Badge } from '../../ui/notice.js'
 import { Text } from '../../ui/text.js'
-import { burstOf, type Denials, isExhausted, type Quota } from './model.js'
+import { burstOf, type Denials, isExhausted, type Quota, type WaitingTakes } from './model.js'
 
 export function QuotaLink({ name }: { name: string }): JSX.Element {
   return (
@@ -34,6 +34,26 @@ export function DenialBadges({ denied, shadowDenied, error = 0 }: Denials & { er
     <span class="quota-badges">
       {denied > 0 && <Badge tone="bad">{count(denied)} denied</Badge>}
       {shadowDenied > 0 && <Badge tone="warn">{count(shadowDenied)} would be denied</Badge>}
+    </span>
+  )
+}
+
+/** Waiting is how a quota paces jobs, so it has no warning color. `error` is the most by which the count may be too low. */
+export function Waiting({
+  waiting,
+  error = 0,
+}: {
+  waiting: WaitingTakes | undefined
+  error?: number | undefined
+}): JSX.Element {
+  if (waiting === undefined) return <span class="muted">{error > 0 ? `At most ${formatNumber(error)}` : 'None'}</span>
+  return (
+    <span class="quota-badges">
+      <Badge tone="info">
+        {formatNumber(waiting.takes)}
+        {error > 0 && '+'} waiting
+      </Badge>
+      <span class="muted">longest {formatDuration(waiting.longestMs)}</span>
     </span>
   )
 }

@@ -1,10 +1,10 @@
-/** A per-key quota: which keys are denied, request the most or are blocked, and its plans. */
+/** A per-key quota: which keys are denied, wait, request the most or are blocked, and its plans. */
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { href, type ViewProps } from '../../app/route.js'
-import { formatDuration, formatNumber } from '../../ui/format.js'
+import { formatCount, formatDuration, formatNumber } from '../../ui/format.js'
 import { Card, Empty, Meter } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Badge } from '../../ui/notice.js'
@@ -23,8 +23,9 @@ import {
   type Quota,
   type Top,
   type TopKey,
+  type WaitingTakes,
 } from './model.js'
-import { DenialBadges } from './parts.js'
+import { DenialBadges, Waiting } from './parts.js'
 import { Takes, useActivity } from './takes.js'
 
 const TOP_KEYS = 10
@@ -54,6 +55,7 @@ export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JS
           }
         </Loaded>
       </Card>
+      {denied.data?.waiting && <WaitingKeys quota={quota} total={denied.data.waiting} />}
       <div class="columns">
         <Takes quota={quota} poll={activity} />
         <KeyLookup quota={quota} quotaKey={params.key} />
@@ -68,6 +70,16 @@ export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JS
         <BlockedKeys name={quota.name} after={params.after} />
       </div>
     </>
+  )
+}
+
+function WaitingKeys({ quota, total }: { quota: Quota; total: WaitingTakes }): JSX.Element {
+  const poll = usePoll<Top>(path`quotas/${quota.name}/top?order=waiting&limit=${TOP_KEYS}`)
+  const { takes } = poll.data?.waiting ?? total
+  return (
+    <Card title="Keys with waiting takes" note={`${formatCount(takes, 'take')} in all, longest wait first`}>
+      <Loaded poll={poll}>{(data) => <Keys label="Keys with waiting takes" quota={quota} top={data} />}</Loaded>
+    </Card>
   )
 }
 
@@ -93,7 +105,7 @@ function planNote(quota: Quota, { plan, deniedPlan }: TopKey): string {
 
 function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }): JSX.Element {
   const { name } = quota
-  const { keys, totalPerS, deniedError } = top
+  const { keys, totalPerS, deniedError, waitingError } = top
   const mayControl = useMayControl(name)
   const share = ({ ratePerS }: TopKey): number => Math.min(1, ratePerS / totalPerS || 0)
   return (
@@ -112,6 +124,10 @@ function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }):
               {quota.pausedMs !== undefined && <Badge tone="bad">Paused</Badge>}
             </span>
           ),
+        },
+        top.waiting !== undefined && {
+          title: 'Waiting',
+          cell: ({ waiting }) => <Waiting waiting={waiting} error={waitingError} />,
         },
         { title: 'Requested', cell: ({ ratePerS }) => formatRate(ratePerS) },
         {

@@ -26,7 +26,7 @@ function QuotaList({ params: { prefix, after } }: ViewProps): JSX.Element {
   return (
     <Page title="Quotas" actions={search}>
       <ThrottledQuotas limit={10} prefix={prefix} />
-      <Card title="Rate limits" note="Open a per-key quota to see which keys are denied">
+      <Card title="Rate limits" note="Open a per-key quota to see which keys are denied or waiting">
         <Loaded poll={poll}>
           {({ quotas, next }) => (
             <>

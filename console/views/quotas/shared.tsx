@@ -4,7 +4,7 @@ import type { JSX } from 'preact'
 import { path } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { Chart } from '../../ui/chart.js'
-import { formatNumber } from '../../ui/format.js'
+import { formatDuration, formatNumber } from '../../ui/format.js'
 import { Card, Stat, Stats } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Hierarchy } from './hierarchy.js'
@@ -16,6 +16,7 @@ export function SharedQuota({ quota }: { quota: Quota }): JSX.Element {
   const activity = useActivity(quota.name)
   const [limit, burst] = [sustainedPerS(quota.bandwidths), burstOf(quota.bandwidths)]
   const spent = usage.data?.spentPerS
+  const waiting = activity.data?.waiting
   return (
     <>
       <Stats>
@@ -30,6 +31,12 @@ export function SharedQuota({ quota }: { quota: Quota }): JSX.Element {
         </Stat>
         <Stat label="Prefetched" note="Held by members and clients">
           {formatNumber(quota.outstanding)}
+        </Stat>
+        <Stat
+          label="Waiting"
+          note={waiting ? `Longest for ${formatDuration(waiting.longestMs)}` : 'Takes that name this quota'}
+        >
+          {activity.data === undefined ? '…' : formatNumber(waiting?.takes ?? 0)}
         </Stat>
       </Stats>
       <div class="columns">

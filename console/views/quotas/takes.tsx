@@ -54,11 +54,16 @@ function Charts({ quota, activity }: { quota: Quota; activity: QuotaActivity }):
 }
 
 export function IncompleteCounts({ of }: { of: Coverage }): JSX.Element {
-  const { missingMembers, restartedMembers = [], completeSince } = of
+  const { missingMembers, outdatedMembers, restartedMembers = [], completeSince } = of
   return (
     <>
       {missingMembers !== undefined && (
         <Notice tone="warn">Takes at {visible(missingMembers.join(', '))} are not counted: no report arrived.</Notice>
+      )}
+      {outdatedMembers !== undefined && (
+        <Notice tone="warn">
+          Waiting takes at {visible(outdatedMembers.join(', '))} are not counted: an older version does not report them.
+        </Notice>
       )}
       {completeSince !== undefined && (
         <Notice tone="warn">

@@ -1,18 +1,22 @@
-/** The quotas that have recently denied takes, most denied first. Renders nothing if there are known to be none. */
+/** The quotas that have recently denied takes or have waiting takes. Renders nothing if there are known to be none. */
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useContext } from 'preact/hooks'
 import { query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { IdentityContext } from '../../app/identity.js'
+import { setParams, useRoute } from '../../app/route.js'
 import { formatNumber, formatTime } from '../../ui/format.js'
 import { Card } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
 import { Table } from '../../ui/table.js'
 import { formatPlan } from './model.js'
-import { DenialBadges, QuotaBadges, QuotaLink } from './parts.js'
+import { DenialBadges, QuotaBadges, QuotaLink, Waiting } from './parts.js'
 import { IncompleteCounts } from './takes.js'
 
 const INTERVAL_MS = 6_000
+
+type Page = Body<'QuotaPage'>
 
 export function ThrottledQuotas({
   limit = 5,
@@ -23,34 +27,69 @@ export function ThrottledQuotas({
 }): JSX.Element | null {
   const { access, rules } = useContext(IdentityContext)
   const mayRead = access === 'off' || rules.some(({ verbs }) => verbs.includes('quota:read'))
-  const resource = `quotas${query({ order: 'denied', prefix, limit: limit + 1 })}`
-  const { data } = usePoll<Body<'QuotaPage'>>(mayRead ? resource : null, { intervalMs: INTERVAL_MS })
-  if (data === undefined) return null
-  if (data.quotas.length === 0)
-    return data.completeSince === undefined ? null : (
-      <Card title="Throttling">
-        <p class="muted">
-          No denials since {formatTime(data.completeSince)}. Earlier counts are incomplete after a restart.
-        </p>
-      </Card>
-    )
-  const note =
-    data.quotas.length > limit ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes'
+  const order = useRoute().params.quotas === 'waiting' ? 'waiting' : 'denied'
+  const resource = `quotas${query({ order, prefix, limit: limit + 1 })}`
+  const poll = usePoll<Page>(mayRead ? resource : null, { intervalMs: INTERVAL_MS })
+  const { data } = poll
+  // With the other order, the buttons must stay.
+  if (!mayRead || (order === 'denied' && !data?.quotas.length)) return data ? <NoThrottling page={data} /> : null
+  const isCut = data !== undefined && data.quotas.length > limit
+  const notes = {
+    denied: isCut ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes',
+    waiting: isCut ? `The ${limit} with the longest waits` : 'Quotas with waiting takes',
+  }
+  const button = (label: string, value: typeof order): JSX.Element => (
+    <button type="button" aria-pressed={order === value} onClick={() => setParams({ quotas: value })}>
+      {label}
+    </button>
+  )
   return (
-    <Card title="Throttling" note={note}>
-      <IncompleteCounts of={data} />
-      <Table
-        label="Throttling"
-        rows={data.quotas.slice(0, limit)}
-        rowKey={({ name }) => name}
-        columns={[
-          { title: 'Quota', cell: ({ name }) => <QuotaLink name={name} /> },
-          { title: 'Denials', cell: ({ takes }) => <DenialBadges {...takes!} /> },
-          { title: 'Admitted', cell: ({ takes }) => formatNumber(takes!.admitted) },
-          { title: 'Limit', cell: formatPlan },
-          { title: 'State', cell: (quota) => <QuotaBadges quota={quota} /> },
-        ]}
-      />
+    <Card
+      title="Throttling"
+      note={notes[order]}
+      actions={[button('Most denied', 'denied'), button('Longest wait', 'waiting')]}
+    >
+      <Loaded poll={poll}>{(page) => <Rows page={page} limit={limit} />}</Loaded>
     </Card>
+  )
+}
+
+function NoThrottling({ page }: { page: Page }): JSX.Element | null {
+  const { completeSince, ...unreported } = page
+  if ((completeSince ?? page.missingMembers ?? page.outdatedMembers) === undefined) return null
+  return (
+    <Card title="Throttling">
+      <IncompleteCounts of={unreported} />
+      <p class="muted">
+        {completeSince === undefined
+          ? 'No denials or waiting takes are known.'
+          : `No denials since ${formatTime(completeSince)}. Earlier counts are incomplete after a restart.`}
+      </p>
+    </Card>
+  )
+}
+
+function Rows({ page, limit }: { page: Page; limit: number }): JSX.Element {
+  return (
+    <>
+      <IncompleteCounts of={page} />
+      {page.quotas.length === 0 ? (
+        <p class="muted">No take is waiting.</p>
+      ) : (
+        <Table
+          label="Throttling"
+          rows={page.quotas.slice(0, limit)}
+          rowKey={({ name }) => name}
+          columns={[
+            { title: 'Quota', cell: ({ name }) => <QuotaLink name={name} /> },
+            { title: 'Denials', cell: ({ takes }) => <DenialBadges {...takes!} /> },
+            { title: 'Waiting', cell: ({ waiting }) => <Waiting waiting={waiting} /> },
+            { title: 'Admitted', cell: ({ takes }) => formatNumber(takes!.admitted) },
+            { title: 'Limit', cell: formatPlan },
+            { title: 'State', cell: (quota) => <QuotaBadges quota={quota} /> },
+          ]}
+        />
+      )}
+    </>
   )
 }

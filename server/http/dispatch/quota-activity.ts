@@ -1,6 +1,6 @@
 /**
- * Adds up the members' counts of recent takes. The serving member asks the others on demand, and leaves out those that
- * do not answer in time or are too old to count.
+ * Adds up the members' counts of recent and waiting takes. The serving member asks the others on demand, and leaves out
+ * those that do not answer in time or are too old to count.
  */
 import { memberOf } from '@leasehold/protocol'
 import {
@@ -11,7 +11,9 @@ import {
   SERIES_KINDS,
   type SeriesKind,
   sumRows,
+  sumWaiting,
   type TakeCounts,
+  type WaitingTakes,
 } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { type ActivityWindow, type AskPeers, reportQuotas } from '../routes/activity.js'
@@ -33,8 +35,12 @@ interface MemberReport extends ActivityReport {
   readonly askedMs: number
 }
 
+/** `denied` has the quotas with denials, and then those with only waiting takes. */
+export type Order = 'denied' | 'waiting'
+
 interface Coverage {
   readonly missingMembers?: string[]
+  readonly outdatedMembers?: string[]
   readonly restartedMembers?: string[]
   readonly completeSince?: string
 }
@@ -53,13 +59,13 @@ export class ClusterQuotaActivity {
     this.#askPeers = askPeers
   }
 
-  /** The quotas that have denials and one of the prefixes, most denied first. `limit` is at most NAMES_MAX. */
-  async mostDenied(prefixes: readonly string[], isListed: (quota: string) => boolean, limit: number) {
+  /** The throttling quotas that have one of the prefixes. `limit` is at most NAMES_MAX. */
+  async throttling(order: Order, prefixes: readonly string[], isListed: (quota: string) => boolean, limit: number) {
     const candidates = await this.#collect({ kind: 'denied', prefixes })
-    const quotas = [...quotaCounts(candidates).keys()].filter(isListed).slice(0, limit).sort()
+    const quotas = [...throttlingQuotas(candidates, order).keys()].filter(isListed).slice(0, limit).sort()
     // A member that denied nothing has not reported its admissions yet.
     const reports = quotas.length === 0 ? candidates : await this.#collect({ kind: 'counts', quotas })
-    const counts = [...quotaCounts(reports)].filter(([name]) => quotas.includes(name))
+    const counts = [...throttlingQuotas(reports, order)].filter(([name]) => quotas.includes(name))
     return { ...this.#coverage(reports), counts }
   }
 
@@ -72,7 +78,7 @@ export class ClusterQuotaActivity {
         return (count * 1_000) / STEP_MS
       })
     return {
-      takes: takesOf(reports, quota),
+      ...totalsOf(reports, quota),
       ...this.#coverage(reports),
       stepMs: STEP_MS,
       endAt: new Date(window.endMs).toISOString(),
@@ -80,14 +86,17 @@ export class ClusterQuotaActivity {
     }
   }
 
-  /** The denials of a quota's keys, most denied first, or of only one key. */
+  /** The denials and the waiting takes of a quota's keys, each with the worst first, or of only one key. */
   async keys(quota: string, key: string | null) {
     const reports = await this.#collect({ kind: 'keys', quota, key })
+    const waitingError = reports.reduce((sum, { waiting }) => sum + (waiting?.keyError ?? 0), 0)
     return {
       denials: sumRows(reports.flatMap(({ keys }) => keys!)),
       deniedPlans: deniedPlansOf(reports),
-      takes: takesOf(reports, quota),
+      waits: sumWaiting(reports.flatMap(({ waiting }) => waiting?.keys ?? [])),
+      ...totalsOf(reports, quota),
       deniedError: reports.reduce((sum, { keyError }) => sum + keyError!, 0),
+      ...(waitingError > 0 && { waitingError }),
       ...this.#coverage(reports),
     }
   }
@@ -96,7 +105,12 @@ export class ClusterQuotaActivity {
     const addresses = this.#context.replica.state.configuration?.addresses ?? {}
     const missing = new Set<string>(Object.keys(addresses).map(memberOf))
     for (const { member } of reports) missing.delete(member)
-    return { ...(missing.size > 0 && { missingMembers: [...missing].sort() }), ...this.#restarts(reports) }
+    const outdated = reports.filter(({ waiting }) => waiting === undefined).map(({ member }) => member)
+    return {
+      ...(missing.size > 0 && { missingMembers: [...missing].sort() }),
+      ...(outdated.length > 0 && { outdatedMembers: outdated.sort() }),
+      ...this.#restarts(reports),
+    }
   }
 
   /**
@@ -124,7 +138,8 @@ export class ClusterQuotaActivity {
     return { nowMs, endMs: Math.floor(nowMs / STEP_MS - 0.5) * STEP_MS }
   }
 
-  async #collect(quotas: ActivityQuery, window = this.#window()): Promise<readonly MemberReport[]> {
+  async #collect(query: ActivityQuery, window = this.#window()): Promise<readonly MemberReport[]> {
+    const quotas: ActivityQuery = { ...query, waiting: true }
     const member = this.#context.replica.status.memberId
     const own = { member, askedMs: window.nowMs, ...reportQuotas(this.#context, window, quotas) }
     return [own, ...(await this.#ask({ ...window, quotas }))]
@@ -166,5 +181,17 @@ function deniedPlansOf(reports: readonly MemberReport[]): Map<string, string | n
 
 const quotaCounts = (reports: readonly ActivityReport[]) => sumRows(reports.flatMap(({ quotas }) => quotas))
 
-const takesOf = (reports: readonly ActivityReport[], quota: string): TakeCounts =>
-  quotaCounts(reports).get(quota) ?? NO_TAKES
+const quotaWaits = (reports: readonly ActivityReport[]) =>
+  sumWaiting(reports.flatMap(({ waiting }) => waiting?.quotas ?? []))
+
+const totals = (takes: TakeCounts = NO_TAKES, waiting?: WaitingTakes) => ({ takes, ...(waiting && { waiting }) })
+
+const totalsOf = (reports: readonly ActivityReport[], quota: string) =>
+  totals(quotaCounts(reports).get(quota), quotaWaits(reports).get(quota))
+
+function throttlingQuotas(reports: readonly ActivityReport[], order: Order) {
+  const [counts, waits] = [quotaCounts(reports), quotaWaits(reports)]
+  const denying = order === 'denied' ? [...counts].filter(([, takes]) => takes.denied + takes.shadowDenied > 0) : []
+  const names = [...denying.map(([name]) => name), ...waits.keys()]
+  return new Map(names.map((name) => [name, totals(counts.get(name), waits.get(name))]))
+}

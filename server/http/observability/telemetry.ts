@@ -5,15 +5,17 @@
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
 import { Counter, Gauge, Registry } from 'prom-client'
+import type { WaitingRow } from '../../intake/index.js'
 import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
 import { Histogram, registerHistograms } from './histogram.js'
 import type { PoolMetrics } from './pool-metrics.js'
 
-/** Values that are read from the replica for one scrape, and are not plain gauges. */
+/** Values that are read for one scrape, and are not plain gauges. */
 export interface ClusterMetrics {
   readonly engine: 'raft' | 'etcd'
   readonly leaderChanges: number
   readonly pools: readonly PoolMetrics[]
+  readonly waiting: readonly WaitingRow[]
 }
 
 /** What /metrics serves. */
@@ -315,13 +317,29 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
     labelNames: ['pool'],
     registers,
   })
-  return ({ engine, leaderChanges, pools }) => {
+  const waitingTakes = new Gauge({
+    name: 'leasehold_quota_waiting_takes',
+    help: 'Takes that wait for tokens at this member or in its clients; sum over the members',
+    labelNames: ['quota'],
+    registers,
+  })
+  const longestWait = new Gauge({
+    name: 'leasehold_quota_longest_wait_seconds',
+    help: 'How long the oldest take that waits at this member or in its clients has waited',
+    labelNames: ['quota'],
+    registers,
+  })
+  return ({ engine, leaderChanges, pools, waiting }) => {
     engineInfo.set({ engine }, 1)
-    for (const metric of [changes, poolWorkers, poolFrozen]) metric.reset()
+    for (const metric of [changes, poolWorkers, poolFrozen, waitingTakes, longestWait]) metric.reset()
     changes.inc(leaderChanges)
     for (const { pool, frozen, ...workers } of pools) {
       for (const [state, count] of Object.entries(workers)) poolWorkers.set({ pool, state }, count)
       poolFrozen.set({ pool }, frozen)
+    }
+    for (const [quota, takes, longestMs] of waiting) {
+      waitingTakes.set({ quota }, takes)
+      longestWait.set({ quota }, longestMs / 1_000)
     }
   }
 }

@@ -4,6 +4,7 @@ import { LIMITS } from '@leasehold/protocol'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
+import { waitingMetrics } from '../observability/quota-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
 import { lastBackup } from './backup.js'
 import { checkReadiness } from './health.js'
@@ -55,7 +56,9 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
       const pools = poolMetrics(all, (name) => request.span.auth.may('pool:read', name))
-      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, pools })
+      const quotas = context.intake.quotas.activity.waiting.byQuota(context.clock.monotonicMs())
+      const waiting = waitingMetrics(quotas.values(), (name) => request.span.auth.may('quota:read', name))
+      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, pools, waiting })
       return reply.type(metrics.contentType).send(text)
     },
   )

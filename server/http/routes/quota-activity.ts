@@ -1,4 +1,4 @@
-/** Routes that show who is being throttled: a quota's recent takes, and its busiest or most denied keys. */
+/** Routes that show who is being throttled: a quota's recent and waiting takes, and the keys that they are for. */
 import { checkName, checkQuotaKey, OP, ProtocolError, planOf } from '@leasehold/protocol'
 import { NO_TAKES } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
@@ -15,7 +15,7 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       config: { op: OP.quotaGet },
       schema: {
         operationId: 'getQuotaActivity',
-        summary: "Get a quota's admitted and denied takes over the last 5 minutes",
+        summary: "Get a quota's admitted and denied takes over the last 5 minutes, and its waiting takes",
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: QuotaActivity }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
@@ -36,7 +36,8 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       config: { op: OP.quotaTop },
       schema: {
         operationId: 'listTopKeys',
-        summary: 'List the keys of a per-key quota that request the most tokens, or are denied most often',
+        summary:
+          'List the keys of a per-key quota that request the most tokens, are denied most often, or wait longest',
         params: NameParams,
         querystring: TopQuery,
         response: responses({ 200: Top }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
@@ -50,7 +51,7 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       // A denied key may be anywhere among the busy ones.
       const query = { name, limit: listsBusiest ? limit : Number.MAX_SAFE_INTEGER }
       const top = await readState(context, request, () => context.intake.quotas.top(query))
-      const { denials, deniedPlans, ...totals } = await activity.keys(name, only)
+      const { denials, deniedPlans, waits, ...totals } = await activity.keys(name, only)
       const rates = new Map(top.keys.map((row) => [row.key, row]))
       // A key that the sketch lacks requests no more than the error.
       const errorPerS = top.keys[0]?.errorPerS ?? 0
@@ -62,12 +63,21 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
         const applies = plan && spec && planOf(spec, plan) && !spec.keys.some(([mapped]) => mapped === key)
         return applies ? { deniedPlan: plan } : {}
       }
-      const keys = [...(listsBusiest ? rates : denials).keys()].slice(0, limit).map((key) => {
+      const listed = only === null ? [...{ requested: rates, denied: denials, waiting: waits }[order].keys()] : [only]
+      const keys = listed.slice(0, limit).map((key) => {
         const { denied, shadowDenied } = denials.get(key) ?? NO_TAKES
+        const waiting = waits.get(key)
         const [plan, blockedMs] = [state.keyPlan(name, key), state.blockedMs(name, key)]
         const row = rates.get(key) ?? { key, ratePerS: errorPerS, errorPerS }
         const plans = { ...(plan !== null && { plan }), ...deniedPlanOf(key) }
-        return { ...row, denied, shadowDenied, ...plans, ...(blockedMs > 0 && { blockedMs }) }
+        return {
+          ...row,
+          denied,
+          shadowDenied,
+          ...plans,
+          ...(blockedMs > 0 && { blockedMs }),
+          ...(waiting && { waiting }),
+        }
       })
       return sendOk(request, reply, { keys, totalPerS: top.totalPerS, ...totals })
     },

@@ -14,7 +14,7 @@ import type { FastifyRequest } from 'fastify'
 import { listQuotas } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { execute } from '../dispatch/mutation.js'
-import { ClusterQuotaActivity, NAMES_MAX } from '../dispatch/quota-activity.js'
+import { ClusterQuotaActivity, NAMES_MAX, type Order } from '../dispatch/quota-activity.js'
 import { readState } from '../dispatch/read.js'
 import { specBody } from '../dispatch/result-bodies.js'
 import { sendProblem } from '../observability/request-span.js'
@@ -140,7 +140,7 @@ function listRoute(app: App, context: Context, activity: ClusterQuotaActivity): 
       config: { op: OP.quotaList, needs: 'by name' },
       schema: {
         operationId: 'listQuotas',
-        summary: 'List quotas in name order, or those that have recently denied takes',
+        summary: 'List quotas in name order, or those that have recently denied takes or have waiting takes',
         querystring: QuotaListQuery,
         response: responses({ 200: QuotaPage }, ['NO_QUORUM']),
       },
@@ -148,10 +148,13 @@ function listRoute(app: App, context: Context, activity: ClusterQuotaActivity): 
     async (request, reply) => {
       const { after, order, limit = LIMITS.pageDefault } = request.query
       const prefix = checkPrefix(request.query.prefix ?? '', 'prefix')
-      if (order === 'denied') {
+      if (order === 'denied' || order === 'waiting') {
         if (after !== undefined)
-          throw new ProtocolError('INVALID_ARGUMENT', 'after cannot be combined with order=denied, which has one page')
-        return sendOk(request, reply, await listDenied(context, request, activity, prefix, limit))
+          throw new ProtocolError(
+            'INVALID_ARGUMENT',
+            `after cannot be combined with order=${order}, which has one page`,
+          )
+        return sendOk(request, reply, await listThrottling(context, request, activity, { order, prefix, limit }))
       }
       const query = { prefix, after: after === undefined ? null : checkName(after, 'after'), limit }
       const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.auth, query))
@@ -160,12 +163,11 @@ function listRoute(app: App, context: Context, activity: ClusterQuotaActivity): 
   )
 }
 
-async function listDenied(
+async function listThrottling(
   context: Context,
   request: FastifyRequest,
   activity: ClusterQuotaActivity,
-  prefix: string,
-  limit: number,
+  { order, prefix, limit }: { readonly order: Order; readonly prefix: string; readonly limit: number },
 ) {
   const { auth } = request.span
   await readState(context, request, () => auth.authorizeAny(['quota:read'], prefix))
@@ -174,10 +176,10 @@ async function listDenied(
   const prefixes = allowed.length > NAMES_MAX ? [prefix] : allowed
   const visible = (name: string) => (auth.may('quota:read', name) ? context.replica.state.quota(name) : null)
   const isListed = (name: string) => visible(name) !== null
-  const { counts, ...coverage } = await activity.mostDenied(prefixes, isListed, Math.min(limit, NAMES_MAX))
-  const quotas = counts.flatMap(([name, takes]) => {
+  const { counts, ...coverage } = await activity.throttling(order, prefixes, isListed, Math.min(limit, NAMES_MAX))
+  const quotas = counts.flatMap(([name, totals]) => {
     const view = visible(name)
-    return view === null ? [] : [{ ...viewBody(view, request), takes }]
+    return view === null ? [] : [{ ...viewBody(view, request), ...totals }]
   })
   return { quotas, next: null, ...coverage }
 }

@@ -113,10 +113,18 @@ export const TakeCounts = Type.Object(
       'Takes that named the quota, at all members. A denied take from several quotas counts only for the one that denied it',
   },
 )
+export const WaitingTakes = Type.Object(
+  {
+    takes: Type.Integer({ minimum: 1, description: 'Takes that are waiting for tokens now' }),
+    longestMs: Ms('How long the oldest of them has waited'),
+  },
+  { description: 'Waiting takes that named the quota, at all members and in their clients. Absent if there are none' },
+)
 const Members = (description: string) => Type.Optional(Type.Array(Type.String(), { description }))
 /** Each of these is absent if the counts are complete. */
 const coverage = {
   missingMembers: Members('Members whose takes are not counted, because they did not report in time'),
+  outdatedMembers: Members('Members whose waiting takes are not counted, because their version does not report them'),
   restartedMembers: Members('Members that restarted or joined in the last 5 minutes, and have no earlier counts'),
   completeSince: Type.Optional(
     Type.String({
@@ -132,11 +140,15 @@ export const Quota = Type.Object({
   outstanding: Count('Tokens that members and clients have prefetched and not yet reported as spent'),
   pausedMs: Type.Optional(PausedMs),
   takes: Type.Optional(TakeCounts),
+  waiting: Type.Optional(WaitingTakes),
 })
 export const QuotaListQuery = Exact({
   ...ListQuery.properties,
   order: Type.Optional(
-    Enum(['name', 'denied'], 'denied lists up to 100 quotas with recent denials, most denied first, with their takes'),
+    Enum(
+      ['name', 'denied', 'waiting'],
+      'denied lists up to 100 quotas with recent denials, most denied first, and then those that have only waiting takes. waiting lists those with waiting takes, longest wait first. Both add takes and waiting',
+    ),
   ),
 })
 export const QuotaPage = Type.Object({ quotas: Type.Array(Quota), next: Next, ...coverage })
@@ -257,6 +269,7 @@ export const Usage = Type.Object({
 const Rates = (description: string) => Type.Array(Type.Number(), { description })
 export const QuotaActivity = Type.Object({
   takes: TakeCounts,
+  waiting: Type.Optional(WaitingTakes),
   ...coverage,
   stepMs: Ms('The time that each value covers'),
   endAt: Type.String({ description: 'When the last step ended, in ISO 8601' }),
@@ -275,7 +288,10 @@ export const TOP_DEFAULT = 20
 export const TopQuery = Exact({
   limit: Type.Optional(IntegerField(1, LIMITS.pageMax, TOP_DEFAULT, 'Maximum number of keys')),
   order: Type.Optional(
-    Enum(['requested', 'denied'], 'By ratePerS (the default), or only keys with recent denials, most denied first'),
+    Enum(
+      ['requested', 'denied', 'waiting'],
+      'By ratePerS (the default); only keys with recent denials, most denied first; or only keys with waiting takes, longest wait first',
+    ),
   ),
   key: Type.Optional(Type.String({ description: 'List only this key, however busy it is' })),
 })
@@ -287,6 +303,7 @@ export const Top = Type.Object({
       errorPerS: Rate('The most by which ratePerS may be overestimated'),
       denied: Denied,
       shadowDenied: ShadowDenied,
+      waiting: Type.Optional(WaitingTakes),
       plan: Type.Optional(Type.String({ description: 'The plan assigned to the key' })),
       deniedPlan: Type.Optional(
         Type.String({ description: "The plan that the key's latest denied take named. An assigned plan overrides it" }),
@@ -296,6 +313,10 @@ export const Top = Type.Object({
   ),
   totalPerS: Rate('Tokens requested per second by all keys together'),
   takes: TakeCounts,
+  waiting: Type.Optional(WaitingTakes),
   deniedError: Count("The most by which a key's denials may be undercounted; 0 unless very many keys are denied"),
+  waitingError: Type.Optional(
+    Count("The most by which a key's waiting takes may be undercounted; absent unless very many keys have some"),
+  ),
   ...coverage,
 })

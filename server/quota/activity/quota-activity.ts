@@ -4,7 +4,7 @@
  *
  * Counts belong to one incarnation of a quota: one that is deleted and created again starts from zero.
  */
-import { type DrawRequest, LIMITS, TAKE, type TakeItem, type TakeRequest, utf8Bytes } from '@leasehold/protocol'
+import { type DrawRequest, TAKE, type TakeItem, type TakeRequest } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Decision } from '../take/decision.js'
 import { KeyHash } from '../top-keys/key-hash.js'
@@ -14,10 +14,13 @@ import {
   type ActivityReport,
   type CountRow,
   denialsIn,
+  fitReport,
+  jsonBytes,
   type KeyRow,
   mostDeniedFirst,
 } from './report.js'
 import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
+import { type ListWaiting, WaitingCounts } from './waiting-counts.js'
 
 interface Denial {
   readonly atMs: number
@@ -29,6 +32,7 @@ const newKeyCounts = (counters: number) =>
   new WindowedCounts<string, Denial>(counters, L.deniedKeysExactPerQuota, L.activityPeriods)
 
 export class QuotaActivity {
+  readonly waiting: WaitingCounts
   readonly #hash: KeyHash
   readonly #madeOf: (quota: string) => number
   readonly #quotas = new Map<string, StepCounts>()
@@ -46,9 +50,15 @@ export class QuotaActivity {
    * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created. All times
    * are on the monotonic clock.
    */
-  constructor(secret: Uint8Array, madeOf: (quota: string) => number = () => 0, counters: number = L.deniedKeyCounters) {
+  constructor(
+    secret: Uint8Array,
+    madeOf: (quota: string) => number = () => 0,
+    counters: number = L.deniedKeyCounters,
+    waiting: ListWaiting = () => [],
+  ) {
     this.#deniedKeys = newKeyCounts(counters)
     this.#shadowDeniedKeys = newKeyCounts(counters)
+    this.waiting = new WaitingCounts(waiting)
     this.#madeOf = madeOf
     this.#hash = new KeyHash(secret)
   }
@@ -104,22 +114,24 @@ export class QuotaActivity {
   /** A series ends at the step boundary that is nearest to `endMs`. Counts always extend to the present. */
   report(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
     this.#advance(nowMs)
-    const report = this.#answer(query, endMs, nowMs)
+    const waiting = query.waiting && this.waiting.report(query, nowMs)
+    const bytesMax = L.activityReportBytesMax - (waiting ? jsonBytes(waiting) : 0)
+    const report = { ...this.#answer(query, endMs, nowMs, bytesMax), ...(waiting && { waiting }) }
     const countedMs = Math.floor(nowMs - this.#startedMs)
     const isWhole = countedMs >= L.activitySeriesSteps * L.activityStepMs
     return isWhole ? report : { ...report, countedMs, hasRestarted: this.#hasRestarted }
   }
 
-  #answer(query: ActivityQuery, endMs: number, nowMs: number): ActivityReport {
+  #answer(query: ActivityQuery, endMs: number, nowMs: number, bytesMax: number): ActivityReport {
     switch (query.kind) {
       case 'denied':
-        return { quotas: this.#mostDenied(query.prefixes) }
+        return { quotas: fitReport(this.#mostDenied(query.prefixes), bytesMax) }
       case 'counts':
         return { quotas: query.quotas.map((quota) => this.#rowOf(quota)) }
       case 'series':
         return { quotas: [this.#rowOf(query.quota)], series: this.#seriesOf(query.quota, endMs) }
       case 'keys':
-        return { quotas: [this.#rowOf(query.quota)], ...this.#keysOf(query.quota, query.key, nowMs) }
+        return { quotas: [this.#rowOf(query.quota)], ...this.#keysOf(query.quota, query.key, nowMs, bytesMax) }
     }
   }
 
@@ -181,7 +193,7 @@ export class QuotaActivity {
     for (const [name, { lastDeniedStep }] of this.#quotas)
       if (lastDeniedStep >= firstStep && prefixes.some((prefix) => name.startsWith(prefix)) && this.#find(name))
         rows.push(this.#rowOf(name))
-    return fitReport(rows.sort(mostDeniedFirst))
+    return rows.sort(mostDeniedFirst)
   }
 
   #seriesOf(quota: string, endMs: number): NonNullable<ActivityReport['series']> {
@@ -192,7 +204,12 @@ export class QuotaActivity {
     return { admitted: of(ADMITTED), denied: of(DENIED), shadowDenied: of(SHADOW_DENIED), spent: of(SPENT) }
   }
 
-  #keysOf(quota: string, only: string | null, nowMs: number): Pick<ActivityReport, 'keys' | 'keyError'> {
+  #keysOf(
+    quota: string,
+    only: string | null,
+    nowMs: number,
+    bytesMax: number,
+  ): Pick<ActivityReport, 'keys' | 'keyError'> {
     const id = this.#find(quota)?.id ?? ''
     const denied = this.#deniedKeys.read(id, this.#period)
     const shadow = this.#shadowDeniedKeys.read(id, this.#period)
@@ -203,21 +220,11 @@ export class QuotaActivity {
       const latest = real === undefined || (inShadow !== undefined && inShadow.atMs > real.atMs) ? inShadow : real
       return latest === undefined ? row : [...row, Math.floor(nowMs - latest.atMs), latest.plan]
     })
-    const keys = fitReport(rows.sort(mostDeniedFirst))
+    const keys = fitReport(rows.sort(mostDeniedFirst), bytesMax)
     const unlisted = rows.slice(keys.length).reduce((max, row) => Math.max(max, denialsIn(row)), 0)
     // The sketches are shared by all quotas, but only denials that no key is known to have can be missing.
     const known = [...denied.counts.values(), ...shadow.counts.values()].reduce((sum, count) => sum + count, 0)
     const unknown = Math.max(0, denialsIn(this.#rowOf(quota)) - known)
     return { keys, keyError: Math.min(denied.error + shadow.error, unknown) + unlisted }
   }
-}
-
-/** The first rows, as many as fit a report. */
-function fitReport<Row>(rows: readonly Row[]): readonly Row[] {
-  let bytes = 0
-  const end = rows.findIndex((row, at) => {
-    bytes += utf8Bytes(JSON.stringify(row)) + 1
-    return bytes > L.activityReportBytesMax || at === LIMITS.pageMax
-  })
-  return end < 0 ? rows : rows.slice(0, end)
 }

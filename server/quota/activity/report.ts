@@ -1,4 +1,5 @@
-/** What members report to each other about recent takes, and how their reports add up. It is sent as JSON. */
+/** What members report to each other about recent and waiting takes, and how their reports add up. It is sent as JSON. */
+import { LIMITS, utf8Bytes } from '@leasehold/protocol'
 
 export const TAKE_KINDS = ['admitted', 'denied', 'shadowDenied'] as const
 export const SERIES_KINDS = [...TAKE_KINDS, 'spent'] as const
@@ -8,13 +9,18 @@ export type SeriesKind = (typeof SERIES_KINDS)[number]
 export type TakeCounts = Readonly<Record<(typeof TAKE_KINDS)[number], number>>
 export type Denials = Omit<TakeCounts, 'admitted'>
 
-export type ActivityQuery =
-  /** The most denied quotas whose names have one of the prefixes. */
+export type ActivityQuery = Subject & {
+  /** Also asks for waiting takes. Version 0.4.0 neither sends nor answers it. */
+  readonly waiting?: true
+}
+
+type Subject =
+  /** The most denied quotas, and those with the longest waits, whose names have one of the prefixes. */
   | { readonly kind: 'denied'; readonly prefixes: readonly string[] }
   | { readonly kind: 'counts'; readonly quotas: readonly string[] }
   /** One quota's counts and series. */
   | { readonly kind: 'series'; readonly quota: string }
-  /** One quota's counts and most denied keys, or only `key`. */
+  /** One quota's counts, most denied keys and longest waits, or only `key`. */
   | { readonly kind: 'keys'; readonly quota: string; readonly key: string | null }
 
 /** The counts of one quota or key. */
@@ -23,8 +29,24 @@ export type CountRow = readonly [name: string, admitted: number, denied: number,
 /** The counts of one key. If it has denials, the age of the latest follows, and the plan that this take named. */
 export type KeyRow = readonly [...counts: CountRow, deniedAgoMs?: number, plan?: string | null]
 
+/** The takes that wait for one quota or key, of which there is at least one. */
+export type WaitingRow = readonly [name: string, takes: number, longestMs: number]
+
+export interface WaitingTakes {
+  readonly takes: number
+  readonly longestMs: number
+}
+
+export interface WaitingReport {
+  readonly quotas: readonly WaitingRow[]
+  readonly keys?: readonly WaitingRow[]
+  /** The most takes that wait for a key that is not listed. */
+  readonly keyError?: number
+}
+
 export interface ActivityReport {
   readonly quotas: readonly CountRow[]
+  readonly waiting?: WaitingReport
   /** How long the member has been counting. Absent once that covers the whole window. */
   readonly countedMs?: number
   /** With `countedMs`: the member found quotas when it started, so an earlier process may have had counts. */
@@ -53,4 +75,30 @@ export function sumRows(rows: readonly KeyRow[]): Map<string, TakeCounts> {
   }
   const sorted = [...sums.values()].sort(mostDeniedFirst)
   return new Map(sorted.map(([name, admitted, denied, shadowDenied]) => [name, { admitted, denied, shadowDenied }]))
+}
+
+export const longestWaitFirst = (a: WaitingRow, b: WaitingRow): number =>
+  b[2] - a[2] || b[1] - a[1] || (a[0] < b[0] ? -1 : 1)
+
+/** Combines the rows that have the same name. The result is ordered by `longestWaitFirst`. */
+export function sumWaiting(rows: readonly WaitingRow[]): Map<string, WaitingTakes> {
+  const sums = new Map<string, WaitingRow>()
+  for (const [name, takes, longestMs] of rows) {
+    const [, sum, maxMs] = sums.get(name) ?? [name, 0, 0]
+    sums.set(name, [name, sum + takes, Math.max(maxMs, longestMs)])
+  }
+  const sorted = [...sums.values()].sort(longestWaitFirst)
+  return new Map(sorted.map(([name, takes, longestMs]) => [name, { takes, longestMs }]))
+}
+
+export const jsonBytes = (value: unknown): number => utf8Bytes(JSON.stringify(value))
+
+/** The first rows, as many as fit `bytesMax` and a page. */
+export function fitReport<Row>(rows: readonly Row[], bytesMax: number): readonly Row[] {
+  let bytes = 0
+  const end = rows.findIndex((row, at) => {
+    bytes += jsonBytes(row) + 1
+    return bytes > bytesMax || at === LIMITS.pageMax
+  })
+  return end < 0 ? rows : rows.slice(0, end)
 }

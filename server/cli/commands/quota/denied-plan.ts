@@ -16,10 +16,12 @@ export async function findDeniedPlan(
   const quota = await tryGet<Body<'Quota'>>(http, quotaPath(name))
   if (quota === null || Object.keys(quota.plans ?? {}).length === 0) return null
   if (quota.keys.some(([mapped]) => mapped === key)) return null
-  const top = await tryGet<Body<'Top'>>(http, quotaPath(name, `/top?${new URLSearchParams({ key })}`))
-  const row = top?.keys[0]
+  const row = (await readKeyActivity(http, name, key))?.keys[0]
   return row?.plan === undefined ? { plan: row?.deniedPlan ?? null } : null
 }
+
+export const readKeyActivity = (http: HttpClient, name: string, key: string): Promise<Body<'Top'> | null> =>
+  tryGet(http, quotaPath(name, `/top?${new URLSearchParams({ key })}`))
 
 /** A failure must not fail the command: the caller may lack `quota:read`, or the server may be too old to count. */
 export async function tryGet<T>(http: HttpClient, path: string): Promise<T | null> {

@@ -7,8 +7,9 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { type CliError, type Command, command, type Io } from '../../framework/command.js'
 import { formatDuration, jsonLine, keyText } from '../../io/output.js'
 import { explainOlderServer } from './allowances.js'
-import { findDeniedPlan, tryGet } from './denied-plan.js'
+import { findDeniedPlan, readKeyActivity, tryGet } from './denied-plan.js'
 import { balanceText, keyPath, limitsTable } from './format.js'
+import { jsonWithWaiting, waitingText, warnOfUnreported } from './takes.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const KEY = { name: 'KEY', format: 'quotaKey' } as const
@@ -59,7 +60,7 @@ async function readUnderDeniedPlan(http: HttpClient, name: string, key: string, 
 
 const key = command({
   name: 'quota key',
-  summary: "show a key's remaining tokens, or assign it a plan or an anchor",
+  summary: "show a key's remaining tokens and waiting takes, or assign it a plan or an anchor",
   operands: [NAME, KEY],
   flags: {
     plan: {
@@ -105,12 +106,16 @@ const key = command({
       return null
     })
     if (response === null) return io.err(`changed ${keyText(key)}; showing it needs the permission quota:read\n`)
-    if (settings.json) return io.out(jsonLine(response))
+    const top = isChange ? null : await readKeyActivity(http, name, key)
+    const waiting = top?.keys[0]?.waiting
+    warnOfUnreported(top ?? {}, io)
+    if (settings.json) return io.out(jsonWithWaiting(response, waiting))
     const hasPlan = (response.body.plan ?? selected) !== undefined
     const denied = hasPlan ? null : await readUnderDeniedPlan(http, name, key, io)
     const { body, note } = denied ?? { body: response.body, note: planNote(response.body.plan, selected) }
     const anchorNote = body.anchor === undefined ? '' : `; anchor day ${body.anchor}`
-    io.out(`${keyStateText(body)}${note}${anchorNote}\n${limitsTable(body.limits, io.color)}`)
+    const waitingNote = waiting === undefined ? '' : `; waiting: ${waitingText(waiting)}`
+    io.out(`${keyStateText(body)}${note}${anchorNote}${waitingNote}\n${limitsTable(body.limits, io.color)}`)
   },
 })
 

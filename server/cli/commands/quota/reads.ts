@@ -1,4 +1,4 @@
-/** `leasehold quota get | list | top | watch`: inspect quotas and their busiest or most denied keys. */
+/** `leasehold quota get | list | top | watch`: inspect quotas, and their keys that are busy, denied or waiting. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
@@ -8,7 +8,8 @@ import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command, type Io } from '../../framework/command.js'
-import { formatDuration, formatPairs, jsonLine, keyText, table } from '../../io/output.js'
+import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
+import { tryGet } from './denied-plan.js'
 import {
   allowancesText,
   describeQuota,
@@ -19,26 +20,41 @@ import {
   ratesText,
   timeZoneOf,
 } from './format.js'
-import { listDenied, readActivity, takesText, warnOfMissing } from './takes.js'
+import {
+  jsonWithWaiting,
+  listThrottling,
+  readActivity,
+  tableWithWaiting,
+  takesText,
+  waitingText,
+  warnOfMissing,
+  warnOfUnreported,
+} from './takes.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const POLL_INTERVAL_MS = 1_000
 /** A row of the list only counts more plans than this. */
 const PLAN_NAMES_MAX = 5
+const WAITING_NOTE = 'If takes are waiting for tokens, WAITING counts them, and WAITED is the longest wait.'
 
 export const get = command({
   name: 'quota get',
-  summary: "show a quota's settings, available tokens and recent takes",
+  summary: "show a quota's settings, available tokens, and recent and waiting takes",
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const response = await http.request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
-    if (settings.json) return io.out(jsonLine(response))
+    if (settings.json) {
+      const activity = await tryGet<Body<'QuotaActivity'>>(http, quotaPath(name, '/activity'))
+      warnOfUnreported(activity ?? {}, io)
+      return io.out(jsonWithWaiting(response, activity?.waiting))
+    }
     const pairs = describeQuota(response.body)
     const activity = await readActivity(http, name)
     if (activity !== null && activity.takes.admitted + activity.takes.denied > 0)
       pairs.push(['takes', takesText(activity.takes)])
+    if (activity?.waiting) pairs.push(['waiting', waitingText(activity.waiting)])
     io.out(formatPairs(pairs, io.color))
     warnOfMissing(activity ?? {}, io)
   },
@@ -46,24 +62,28 @@ export const get = command({
 
 export const listQuotas = command({
   name: 'quota list',
-  summary: 'list quotas, sorted by name or by recent denials',
+  summary: 'list quotas, sorted by name, recent denials or longest wait',
   operands: [],
   flags: {
     order: {
       type: 'string',
-      choices: ['name', 'denied'],
+      choices: ['name', 'denied', 'waiting'],
       value: 'ORDER',
-      help: 'denied: list up to 100 quotas that denied takes in the last 5 minutes, most denied first',
+      help: 'denied: list up to 100 quotas with denials in the last 5 minutes, most denied first, or with waiting takes; waiting: only those, longest wait first',
     },
     ...listFlags,
   },
-  validate: ({ order, after, all }) =>
+  validate: ({ order = 'name', after, all }) =>
     failedChecks({
-      '--order denied cannot be combined with --after or --all': order === 'denied' && (after !== undefined || all),
+      [`--order ${order} cannot be combined with --after or --all`]: order !== 'name' && (after !== undefined || all),
     }),
-  notes: ['WOULD-DENY counts the takes that were admitted only because the quota is in shadow mode.'],
-  run: ({ settings, io }) =>
-    settings.order === 'denied' ? listDenied(connect(settings, io), settings, io) : list(QUOTAS, settings, io),
+  notes: ['WOULD-DENY counts the takes that were admitted only because the quota is in shadow mode.', WAITING_NOTE],
+  run({ settings, io }) {
+    const { order = 'name' } = settings
+    return order === 'name'
+      ? list(QUOTAS, settings, io)
+      : listThrottling(connect(settings, io), { ...settings, order }, io)
+  },
 })
 
 const QUOTAS: Listing<Body<'Quota'>> = {
@@ -97,15 +117,15 @@ const pauseText = ({ pausedMs }: QuotaBody): string =>
 
 export const top = command({
   name: 'quota top',
-  summary: 'show the busiest or most denied keys of a per-key quota',
+  summary: 'show the busiest, most denied or longest waiting keys of a per-key quota',
   operands: [NAME],
   flags: {
     limit: { type: 'integer', min: 1, max: LIMITS.pageMax, default: 20, help: 'maximum number of keys' },
     order: {
       type: 'string',
-      choices: ['requested', 'denied'],
+      choices: ['requested', 'denied', 'waiting'],
       value: 'ORDER',
-      help: 'denied: list only keys that were denied, most denied first',
+      help: 'denied: list only keys that were denied, most denied first; waiting: only keys with waiting takes, longest wait first',
     },
     key: { type: 'string', format: 'quotaKey', value: 'KEY', help: 'show only this key' },
     ...clientFlags,
@@ -114,6 +134,7 @@ export const top = command({
     'RATE/S is the recent rate of requested tokens per second. It overestimates by at most MARGIN.',
     'DENIED counts takes in the last 5 minutes. WOULD-DENY counts those that only shadow mode admitted.',
     "PLAN is the key's assigned plan, or else the one that its last denied take named.",
+    WAITING_NOTE,
   ],
   async run({ settings, operands: [name = ''], io }) {
     const { limit, order, key } = settings
@@ -122,17 +143,20 @@ export const top = command({
     const response = await connect(settings, io).request<Body<'Top'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
     // Servers up to 0.3.0 do not count takes.
-    const { keys, totalPerS, takes, deniedError } = response.body
-    const rows = keys.map((row) => [
+    const { keys, totalPerS, takes, waiting, deniedError, waitingError } = response.body
+    const cells = (row: (typeof keys)[number]) => [
       formatRate(row.ratePerS),
       formatRate(row.errorPerS),
       String(row.denied ?? '-'),
       String(row.shadowDenied ?? '-'),
       row.plan ?? row.deniedPlan ?? '-',
       keyText(row.key),
-    ])
-    io.out(table(['RATE/S', 'MARGIN', 'DENIED', 'WOULD-DENY', 'PLAN', 'KEY'], rows, io.color))
+    ]
+    io.out(tableWithWaiting(['RATE/S', 'MARGIN', 'DENIED', 'WOULD-DENY', 'PLAN', 'KEY'], keys, cells, io))
     io.err(`all keys together: ${formatRate(totalPerS)}/s${takes === undefined ? '' : `; ${takesText(takes)}`}\n`)
+    if (waiting)
+      io.err(`waiting: ${waitingText(waiting)}${order === 'waiting' ? '' : '; list their keys with --order waiting'}\n`)
+    if (waitingError) io.err(`so many keys have waiting takes that each count may be up to ${waitingError} too low\n`)
     if (deniedError > 0) io.err(`so many keys are denied that each count may be up to ${deniedError} too low\n`)
     warnOfMissing(response.body, io)
   },

@@ -1,4 +1,7 @@
-/** The demo's quotas: a hierarchy that shares an upstream limit, and a per-key quota with one noisy customer. */
+/**
+ * The demo's quotas: a hierarchy that shares an upstream limit, a per-key quota with one noisy customer, and two whose
+ * jobs wait for their tokens.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { QuotaInput } from '@leasehold/client'
 import { between, type DemoContext } from './context.js'
@@ -6,6 +9,8 @@ import { between, type DemoContext } from './context.js'
 const perSecond = (tokens: number, burst: number) => ({ bandwidths: [{ tokens, perMs: 1_000, burst }] })
 
 const API = 'api/requests'
+const CRAWLER = 'crawler/hosts'
+const GEOCODER = 'geocoder'
 const UPSTREAM = 'payments'
 /** Parents come before their children. */
 const QUOTAS: Readonly<Record<string, QuotaInput>> = {
@@ -15,6 +20,8 @@ const QUOTAS: Readonly<Record<string, QuotaInput>> = {
   'payments/refunds': { ...perSecond(20, 100), parent: UPSTREAM, weight: 2, guaranteedPercent: 10 },
   'payments/reconciliation': { ...perSecond(25, 500), parent: UPSTREAM, initial: 100 },
   'email/outbound': { bandwidths: [{ tokens: 600, perMs: 60_000, burst: 200 }], shadow: true },
+  [CRAWLER]: { bandwidths: [{ tokens: 30, perMs: 60_000, burst: 2 }], perKey: true },
+  [GEOCODER]: perSecond(1, 5),
 }
 
 interface Caller {
@@ -41,12 +48,24 @@ const CALLERS: readonly Caller[] = [
 ]
 const WAVE_MS = 45_000
 
+/** Each job takes one token after another. Their number is fixed, so waits stay at a few seconds. */
+const JOBS: readonly { readonly quota: string; readonly key?: string; readonly count: number }[] = [
+  { quota: CRAWLER, key: 'shop.example', count: 6 },
+  { quota: CRAWLER, key: 'news.example', count: 2 },
+  { quota: GEOCODER, count: 8 },
+]
+
 /** Rates are in real time, so a faster demo does not change them. */
 export async function runQuotas(demo: DemoContext): Promise<unknown> {
   const { client, signal } = demo
   for (const [name, spec] of Object.entries(QUOTAS)) await demo.retry(() => client.setQuota(name, spec, { signal }))
-  return Promise.all(
-    CALLERS.map(async ({ quota, key, plan, rate, takesPerS = 1 }, at) => {
+  const jobs = JOBS.flatMap(({ quota, key, count }) => {
+    const take = () => client.quota(quota).take(1, { ...(key && { key }), timeout: Infinity, signal })
+    return Array.from({ length: count }, () => demo.repeat(take))
+  })
+  return Promise.all([
+    ...jobs,
+    ...CALLERS.map(async ({ quota, key, plan, rate, takesPerS = 1 }, at) => {
       if (plan !== undefined) await demo.retry(() => client.setKeyPlan(quota, key!, plan, { signal }))
       await demo.repeat(async () => {
         const wave = Math.sin((2 * Math.PI * performance.now()) / demo.scaled(WAVE_MS) + at)
@@ -54,5 +73,5 @@ export async function runQuotas(demo: DemoContext): Promise<unknown> {
         await sleep(between(800, 1_200) / takesPerS, undefined, { signal })
       })
     }),
-  )
+  ])
 }

@@ -1,0 +1,25 @@
+/** Chooses the quotas whose waiting takes `/metrics` reports by name, so that the number of series stays bounded. */
+import type { WaitingRow } from '../../intake/index.js'
+
+const NAMED_QUOTAS_MAX = 100
+/** The label for all quotas that are not reported by name. It is not a valid quota name. */
+const OTHER_QUOTAS = '(other)'
+
+/**
+ * `rows` has the longest wait first. Quotas beyond the limit, and those that the caller may not read, are combined. That
+ * row is always present, so that a sum is 0 rather than absent while nothing waits.
+ */
+export function waitingMetrics(rows: Iterable<WaitingRow>, mayRead: (name: string) => boolean): WaitingRow[] {
+  const named: WaitingRow[] = []
+  const other = { takes: 0, longestMs: 0 }
+  for (const row of rows) {
+    const [name, takes, longestMs] = row
+    if (named.length < NAMED_QUOTAS_MAX && mayRead(name)) {
+      named.push(row)
+      continue
+    }
+    other.takes += takes
+    other.longestMs = Math.max(other.longestMs, longestMs)
+  }
+  return [...named, [OTHER_QUOTAS, other.takes, other.longestMs]]
+}
