@@ -175,6 +175,10 @@ export class EtcdLog implements ReplicatedLog {
     return logIndex(Math.max(this.#started.copy.position.index, this.#started.reader.knownIndex))
   }
 
+  /** A leader steps down before its successor campaigns. */
+  readonly transferring = false
+  readonly transfers = 0
+
   get leading(): boolean {
     return this.#role.name === 'leader' && this.#state === 'live'
   }

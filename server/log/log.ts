@@ -158,6 +158,10 @@ export interface ReplicatedLog {
   currentSnapshot(): Promise<OutgoingSnapshot>
   /** Discards the local entries up to and including `through`, which recovery no longer needs. */
   trim(through: LogIndex): void
+  /** Whether this member still leads, but may be replaced at any moment by its own transfer. */
+  readonly transferring: boolean
+  /** How many such transfers it has started. One can be aborted at once, and its target still win. */
+  readonly transfers: number
   /** Starts a transfer to `to` or, if null, to the most up-to-date eligible member. Returns false if it cannot. */
   transferLeadership(to: PeerId | null, eligible?: (peer: PeerId) => boolean): boolean
   close(): Promise<void>

@@ -58,6 +58,7 @@ export class RaftLog implements ReplicatedLog, Voters {
   readonly membership: Voters = this
   readonly spaceLow = false
   readonly electionTimeoutMs: number
+  transfers = 0
   readonly timeoutScale: number
   readonly #options: RaftLogOptions
   readonly #store: Store
@@ -160,6 +161,10 @@ export class RaftLog implements ReplicatedLog, Voters {
     return this.#leadership.leading && this.#state === 'live'
   }
 
+  get transferring(): boolean {
+    return this.leading && this.#core.transferring
+  }
+
   get latencyMs(): number {
     return 0
   }
@@ -257,6 +262,7 @@ export class RaftLog implements ReplicatedLog, Voters {
     let started = false
     this.#input(() => {
       started = this.#core.transferLeadership(target)
+      if (started) this.transfers++
     })
     return started
   }

@@ -300,6 +300,7 @@ function askAgain(request: TokenRequest, nowMs: number): boolean {
   for (const { account } of lacking) request.awaiting |= awaitedFor(account)
   if ((request.awaiting & AWAITING.draw) !== 0) request.drawSeq = 0
   if ((request.awaiting & AWAITING.keys) !== 0) request.keySeq = 0
+  request.askedMs = nowMs
   return true
 }
 

@@ -34,6 +34,8 @@ export const QUOTA_LIMITS = {
   demandSmoothing: 0.3,
   /** Free tokens are returned after their account has been unused for this long. */
   idleMs: 1_000,
+  /** They are also returned in this last part of their allotment's lifetime. */
+  returnEarlyShare: 0.2,
   /** An account with nothing outstanding is dropped this long after its last request. */
   accountIdleMs: 10_000,
   /** If the member's allotment expires sooner than this, a client waits for a draw to extend it. */

@@ -17,6 +17,8 @@ interface Tokens {
   readonly needs: readonly Need[]
   readonly deadlineMs: number
   readonly sinceMs: number
+  /** When it last began to wait for the leader's buckets. */
+  askedMs: number
   /** The responses that it still waits for, as a bit set of AWAITING. */
   awaiting: number
   /** The sequence number of the draw that demands its tokens, or 0 if none does yet. */
@@ -48,7 +50,18 @@ export function newTakeTokens(needs: readonly Need[], take: RateRequest, sinceMs
   const { deadlineMs } = take
   let awaiting = 0
   for (const { account } of needs) awaiting |= awaitedFor(account)
-  return { needs, deadlineMs, sinceMs, take, session: null, target: null, awaiting, drawSeq: 0, keySeq: 0 }
+  return {
+    needs,
+    deadlineMs,
+    sinceMs,
+    askedMs: sinceMs,
+    take,
+    session: null,
+    target: null,
+    awaiting,
+    drawSeq: 0,
+    keySeq: 0,
+  }
 }
 
 export function newDrawTokens(
@@ -62,6 +75,7 @@ export function newDrawTokens(
     needs: [need],
     deadlineMs,
     sinceMs,
+    askedMs: sinceMs,
     take: null,
     session,
     target,

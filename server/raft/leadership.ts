@@ -160,6 +160,10 @@ export class Leadership<E extends LogEntry> {
     this.reads.maybeComplete()
   }
 
+  get transferring(): boolean {
+    return this.#transfer.inProgress
+  }
+
   transferLeadership(to: PeerId): boolean {
     return this.#transfer.start(to, this.#nowTick)
   }

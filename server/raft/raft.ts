@@ -191,6 +191,10 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     this.#leadership?.replication.snapshotFailed(to)
   }
 
+  get transferring(): boolean {
+    return this.#leadership?.transferring ?? false
+  }
+
   transferLeadership(to: PeerId): boolean {
     return this.#leadership?.transferLeadership(to) ?? false
   }

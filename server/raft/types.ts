@@ -323,6 +323,8 @@ export interface RaftCore<E extends LogEntry> {
   restored(index: LogIndex, term: Term, configuration: Configuration): void
   /** Sending a snapshot to this follower failed. The core retries later. */
   snapshotFailed(to: PeerId): void
+  /** Whether this leader has started a transfer, and neither stepped down nor aborted it. */
+  readonly transferring: boolean
   /** Starts a leadership transfer. False unless `to` is a connected, replicating voter, or if another has started. */
   transferLeadership(to: PeerId): boolean
   /** Campaigns immediately. For a single voter, and for tests. */

@@ -140,8 +140,8 @@ export interface Replica {
   /** No other member exists, or can join without this one. Its applied state then has every acknowledged write. */
   readonly isOnlyMember: boolean
   /**
-   * This member led when its process was paused, and has not yet confirmed that it still does. Until then it must decide
-   * nothing from its memory alone.
+   * This member led when its process was paused or a transfer began, and has not confirmed that it still does. Until then
+   * it must decide nothing from its memory alone.
    */
   mayBeDeposed(nowMs: number): boolean
   /**

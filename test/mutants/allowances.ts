@@ -56,6 +56,13 @@ export const allowanceMutants: readonly Mutant[] = [
     tests: ['test/machine/allowances/usage.test.ts'],
   },
   {
+    name: 'allowance: the leader ignores the version of a follower',
+    violates: 'a lagging follower admits nothing above a new allowance',
+    find: 'const isOutdated = lacksAllowances(view, request.version)',
+    replace: 'const isOutdated = lacksAllowances(view, 0)',
+    tests: PATH,
+  },
+  {
     name: 'allowance: a leader answers from its own usage',
     violates: 'a deposed leader does not deny from outdated state',
     find: "source === 'state' ? replica.isOnlyMember",

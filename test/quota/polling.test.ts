@@ -73,3 +73,11 @@ for (const [members, member] of [
         `turns that are not collected pass on: ${total} of ${alone.waiter.tokens}`,
       )
     })
+
+t.test('a caller that is denied twice and never returns costs a waiter nothing', async (t) => {
+  const { fleet, waiter } = await contended(1, 1, 60)
+  const client = fleet.client(0)
+  for (const _ of [1, 2]) t.equal((await fleet.until(client.admit('q', null, 60))).admitted, false)
+  await fleet.run(20_000)
+  t.ok(waiter.tokens >= 19, `${waiter.tokens} of 20 tokens`)
+})

@@ -134,12 +134,12 @@ for (const [kind, options] of Object.entries({
     const { peer } = f.cluster.members[f.follower]!
     await f.take(1)
     // The follower can ask the leader for tokens, but gets no entries.
-    f.cluster.network.before = ({ to, channel }) => to !== peer || channel === CHANNEL.forward
+    f.cluster.network.swallow = ({ to, channel }) => to === peer && channel !== CHANNEL.forward
     await f.set({ bandwidths: ['1000/min'], allowances: [kind === 'checks' ? '0/month' : '5/month'] })
     t.equal(f.cluster.members[f.follower]!.replica.state.quota('q')!.spec.allowances?.length ?? 0, 0, 'it lags')
     const takes = times(30, () => f.start(1, options))
     await f.cluster.advance(100)
-    f.cluster.network.before = () => true
+    f.cluster.network.swallow = () => false
     const expected =
       kind === 'checks' ? [{ 'denied by month': 30 }, []] : [{ 'took 1': 5, 'denied by month': 25 }, ['k month 5']]
     t.strictSame([tally(await f.answered(...takes)), f.usage()], expected)
@@ -208,6 +208,8 @@ t.test('waiting takes stay within the budget of their member and of the leader',
   const cluster = await startCluster(3)
   const f = await Allowances.on(cluster)
   await f.set({ bandwidths: ['1/h'] })
+  for (const quotas of f.services) await cluster.until(quotas.close(0))
+  await cluster.ready()
   const [leader, follower] = [f.leader, f.follower]
   for (const [at, takeBytesMax] of [
     [leader, 20 * L.followerWaiterBytes],
@@ -215,7 +217,6 @@ t.test('waiting takes stay within the budget of their member and of the leader',
   ] as const) {
     const { replica, clock, telemetry, services } = cluster.members[at]!
     const { random } = cluster
-    await cluster.until(services.quotas.close(0))
     const quotas = createQuotas({ replica, clock, random, telemetry, takeBytesMax })
     Object.assign(services, { quotas })
     await quotas.load()
@@ -235,4 +236,95 @@ t.test('waiting takes stay within the budget of their member and of the leader',
     await cluster.advance(200)
     t.strictSame([...f.services[follower]!.waiting()], [])
   }
+})
+
+t.test('later takes do not keep a follower from returning the unused tokens of a key', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['100/s:1000'] })
+  await f.command({ op: OP.quotaSet, name: 'shared', spec: checkQuotaSpec({ bandwidths: ['1/d'] }) })
+  await f.take(1, { at: f.leader, items: [shared()] })
+  t.equal(await f.take(1, { items: [{ quota: 'q', key: 'k', cost: 1_000 }, shared()] }), 'denied by ')
+  for (let round = 0; round < 40; round++) {
+    await f.take(1)
+    await f.cluster.advance(L.keyHeldMs / 2)
+  }
+  t.strictSame([await f.take(950, { at: f.leader }), await f.take(900)], ['took 950', 'denied by '])
+})
+
+t.test('waiting takes are not turned away when their quota gains allowances', async (t) => {
+  const f = await Allowances.of(1, { bandwidths: ['1/h'] })
+  await f.take(1)
+  const takes = Array.from({ length: L.usageTakesMax + 100 }, () => f.start(1, { waitMs: 7_200_000 }))
+  await f.cluster.advance(300)
+  await f.set({ allowances: ['100000/month'] })
+  t.strictSame([...new Set(await f.answered(...takes))], ['took 1'])
+})
+
+t.test('a waiting upTo take whose usage is counted survives a smaller burst', async (t) => {
+  const f = await Allowances.of(1, { bandwidths: ['10/min'], allowances: ['1000/month'] })
+  await f.take(10)
+  const take = f.start(10, { mode: TAKE.upTo, waitMs: 60_000 })
+  await f.set({ bandwidths: ['5/min'], allowances: ['1000/month'] })
+  await f.cluster.advance(30_000)
+  t.equal(take.outcome, 'took 1')
+})
+
+t.test('a slow log does not make the leader of a key count as unavailable', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['100/s'] })
+  await f.command({ op: OP.quotaSet, name: 'shared', spec: checkQuotaSpec({ bandwidths: ['100/s'] }) })
+  const { replica, clock, telemetry, services } = f.cluster.members[f.follower]!
+  const onDrawn = replica.onDrawn.bind(replica)
+  replica.onDrawn = (listener) => onDrawn((drawn) => void clock.after(900, () => listener(drawn)))
+  await f.cluster.until(services.quotas.close(0))
+  const quotas = createQuotas({ replica, clock, random: f.cluster.random, telemetry })
+  Object.assign(services, { quotas })
+  await quotas.load()
+  const first = f.start(1, { items: [shared()] })
+  await f.cluster.advance(50)
+  const second = f.start(1, { items: [{ quota: 'q', key: 'k', cost: 1 }, shared(30)] })
+  t.strictSame(await f.answered(first, second), ['took 1 by exact', 'took 1'])
+})
+
+t.test('a lagging follower does not deny a key by the rate of its former plan', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['1/h'], plans: { pro: { bandwidths: ['100/s'] } } })
+  const { peer } = f.cluster.members[f.follower]!
+  await f.take(1, { at: f.leader })
+  f.cluster.network.swallow = ({ to, channel }) => to === peer && channel !== CHANNEL.forward
+  await f.command({ op: OP.keyPlanSet, name: 'q', key: 'k', plan: 'pro' })
+  const take = f.start(1)
+  await f.cluster.advance(20)
+  f.cluster.network.swallow = () => false
+  t.strictSame(await f.answered(take), ['took 1'])
+})
+
+for (const fault of ['late', 'disconnected'])
+  t.test(`a leader whose successor is ${fault} does not admit past a first allowance`, async (t) => {
+    const f = await Allowances.of(3, { bandwidths: ['100/s'] })
+    const [old, at, next] = [f.cluster.leader, f.leader, f.cluster.members[f.follower]!]
+    const { network } = f.cluster
+    if (fault === 'late') network.swallow = ({ to }) => to === old.peer
+    else network.before = ({ to }) => to !== old.peer
+    old.replica.transferLeadership(next.peer)
+    await f.cluster.waitFor('the successor leads', () => next.replica.leads)
+    const spec = checkQuotaSpec({ perKey: true, bandwidths: ['100/s'], allowances: ['0/month'] })
+    await f.cluster.until(next.call({ op: OP.quotaSet, principal: 'p', request: null, name: 'q', spec }))
+    t.ok(old.replica.leads, 'it does not know yet')
+    const take = f.start(1, { at })
+    t.equal(take.outcome, 'waiting')
+    Object.assign(network, { swallow: () => false, before: () => true })
+    t.strictSame(await f.answered(take), ['denied by month'])
+  })
+
+t.test('tokens that a slow stream of takes leaves at a member are returned before they expire', async (t) => {
+  const f = await Allowances.of(1, { bandwidths: ['1/s'] })
+  await setShared(f, { bandwidths: ['1000/d'] })
+  for (let round = 0; round < 5; round++) {
+    await f.take(20, { items: [shared(20)] })
+    await f.cluster.advance(25)
+  }
+  for (let round = 0; round < 10; round++) {
+    await f.take(1, { items: [shared()] })
+    await f.cluster.advance(L.idleMs - 200)
+  }
+  await f.cluster.advance(2 * L.idleMs)
+  t.equal(await f.take(890, { items: [shared(890)] }), 'took 890 by exact')
 })

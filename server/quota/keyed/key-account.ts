@@ -112,7 +112,7 @@ export class KeyAccount implements TokenBalance {
     this.#updatedMs = nowMs
     this.#fullAtMs = nowMs + fullMs
     this.#rates = rates && { states: rates, atMs: nowMs }
-    this.#heldUntilMs = nowMs + L.keyHeldMs
+    if (granted > 0) this.#heldUntilMs = nowMs + L.keyHeldMs
     this.exhaustedUntilMs = retryAfterMs > 0 ? nowMs + Math.max(retryAfterMs, backoffMs) : 0
   }
 }

@@ -210,14 +210,19 @@ export class LeaderRequests {
     }
   }
 
-  /** Also enforces pauses, blocks and new allowances, which the follower may not have applied yet. */
+  /** Also enforces pauses, blocks, new allowances and new plans, which the follower may not have applied yet. */
   #serve(request: NamedKeyRequest, nowMs: number): KeyResult {
     const { quota, key } = request
     const view = this.#replica.state.quota(quota)
     if (view?.spec.perKey !== true) return OUTDATED_KEY
     const suspension = suspensionOf(this.#replica, [{ quota, key, cost: 1 }], nowMs)
     const isOutdated = lacksAllowances(view, request.version)
-    if (suspension === null && !isOutdated) return this.#queues.take(view, key, request, nowMs)
+    if (suspension === null && !isOutdated) {
+      const result = this.#queues.take(view, key, request, nowMs)
+      // The key may lack tokens only under the plan that it had before.
+      const assigned = result.granted === 0 && result.retryAfterMs > 0 ? this.#replica.state.keyPlan(quota, key) : null
+      return assigned === null || assigned === request.plan ? result : { ...result, refusal: 'outdated' }
+    }
     const refunded = this.#queues.take(view, key, { ...request, least: 0, wanted: 0 }, nowMs)
     return suspension === null ? OUTDATED_KEY : { ...refunded, remaining: 0, retryAfterMs: suspension.retryAfterMs }
   }

@@ -49,6 +49,8 @@ export class Account implements TokenBalance {
   returned = 0
   /** When the allotment expires, on the monotonic clock. 0 if it has expired. */
   endMs = 0
+  /** Free tokens are returned from then on. Only a grant extends the allotment, and at its end they would count as spent. */
+  returnByMs = 0
   /** The client allotments that were granted from the member's. */
   readonly clients = new Set<ClientAllotment>()
   /** The sessions that have had a reply, and so know that they can join the queue. */
@@ -224,6 +226,7 @@ export class Account implements TokenBalance {
     this.drawn = drawn
     this.free += granted
     this.endMs = Math.max(this.endMs, endMs)
+    this.returnByMs = this.endMs - (endMs - sentMs) * L.returnEarlyShare
     this.freeAt(nowMs)
     this.#assertBalance()
   }

@@ -26,8 +26,10 @@ export class PollPlace {
   #sinceMs = 0
   /** The place is forgotten at this time. 0 if there is none. */
   #untilMs = 0
-  /** A take that arrives before this time is on time. */
+  /** A take that arrives between these times is on time. An earlier one shows nothing. */
+  #promptFromMs = 0
   #promptUntilMs = 0
+  #isPrompt = false
 
   constructor(account: PolledAccount) {
     this.#account = account
@@ -61,8 +63,10 @@ export class PollPlace {
       this.#sinceMs = nowMs
     }
     const dueMs = retryMs + (retryMs - nowMs) * L.jitterRatio
+    if (arrivedMs >= this.#promptFromMs) this.#isPrompt = arrivedMs < this.#promptUntilMs
     // If tokens come more often, a take that returns can wait for the next one.
-    const isKept = arrivedMs < this.#promptUntilMs && cost / this.#account.refillPerMs > L.cycleMsMax
+    const isKept = this.#isPrompt && cost / this.#account.refillPerMs > L.cycleMsMax
+    this.#promptFromMs = retryMs - this.#keepMs(cost)
     this.#promptUntilMs = dueMs + this.#keepMs(cost)
     this.#untilMs = dueMs + L.keyPollGraceMs + L.keyPollLateMs
     if (isKept) this.#enqueue(cost, this.#promptUntilMs, nowMs)
@@ -74,6 +78,7 @@ export class PollPlace {
     if (this.#untilMs === 0) return
     this.#leave()
     this.#untilMs = 0
+    this.#promptFromMs = nowMs
     this.#promptUntilMs = nowMs + this.#keepMs(cost)
   }
 

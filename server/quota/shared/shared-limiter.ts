@@ -306,8 +306,9 @@ export class SharedLimiter {
       // Callers that poll may have opened the queue.
       if (account.queue.size > 0) this.queues.accounts.add(account)
       const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
+      const isDue = nowMs - account.usedMs >= idleMs || (nowMs >= account.returnByMs && this.#drawSeq === 0)
       // The draw in flight may count on them.
-      if (nowMs - account.usedMs >= idleMs && account.waiting === 0 && account.freeAt(nowMs) > 0) account.returnFree()
+      if (isDue && account.waiting === 0 && account.freeAt(nowMs) > 0) account.returnFree()
       if (account.isActive(nowMs)) active = true
       else this.accounts.remove(account)
     }

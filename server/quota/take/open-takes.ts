@@ -130,9 +130,11 @@ export class OpenTakes {
 
   /** Updates how many takes wait in a client behind its waiting take of this item. */
   setBehind(to: TakeRecipient, { quota, key, plan, cost }: TakeItem, behind: number): void {
-    for (const take of this.#waiting.get(quota)?.get(key) ?? []) {
+    const [ofKey, ofClient] = [this.#waiting.get(quota)?.get(key), this.#takes.current.get(to)?.current]
+    if (ofKey === undefined || ofClient === undefined) return
+    for (const take of ofKey.size < ofClient.size ? ofKey : ofClient.values()) {
       const item = take.request.items[0]!
-      if (take.to === to && item.plan === plan && take.leastOf(item) === cost) take.behind = behind
+      if (take.to === to && ofKey.has(take) && item.plan === plan && take.leastOf(item) === cost) take.behind = behind
     }
   }
 

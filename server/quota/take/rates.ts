@@ -419,7 +419,7 @@ export class Rates {
     const unavailable = this.shared.isUnavailable(nowMs)
     this.#pending.removeIf((request) => {
       const noDraw = unavailable && (request.awaiting & AWAITING.draw) !== 0
-      const noKeys = (request.awaiting & AWAITING.keys) !== 0 && nowMs - request.sinceMs >= L.unavailableMs
+      const noKeys = (request.awaiting & AWAITING.keys) !== 0 && nowMs - request.askedMs >= L.unavailableMs
       if (nowMs >= request.deadlineMs) this.#dispenser.reject(request, DEADLINE_PASSED)
       else if (noDraw || noKeys) this.#dispenser.replyUnavailable(request)
       else return false

@@ -259,6 +259,7 @@ export class TakePath {
   /** `held` is null if the take has no rates. */
   #commit(take: Take, held: Held | null, known: readonly Standing[] | null): void {
     const { replica, log, validator } = this.#deps
+    if (known === null) take.items = validator.clampItems(take.request)
     const standings = known ?? validator.validate(take.items) ?? standingsOf(replica, log, take.items, take.isUpTo)
     if ('code' in standings) this.#fail(take, standings, held)
     else if (standings.length === 0 || standings.some(isShort)) {
@@ -505,7 +506,12 @@ export class TakePath {
   #startOver(take: Take, cause: 'changed' | 'outdated'): void {
     if (take.ended) return
     if (cause === 'changed') this.#wake(take)
-    else this.#catchUp(take, () => (take.outage === null ? this.#validate(take) : this.#fail(take, take.outage, null)))
+    else
+      this.#catchUp(take, () => {
+        if (take.outage !== null) this.#fail(take, take.outage, null)
+        else if (take.mayWait) this.#wake(take)
+        else this.#validate(take)
+      })
   }
 
   #wake(take: Take): void {

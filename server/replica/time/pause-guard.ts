@@ -1,6 +1,7 @@
 /**
  * Detects that a leader's process has been paused for long enough to be replaced. Election timeouts do not count a
  * pause, so such a leader steps down only when it reads its peers' messages, which may come after the clients' requests.
+ * The same holds during a transfer, and after one that was aborted: its target may still have won.
  */
 import { ELECTION_TIMEOUT_MS, LOG_LIMITS, type ReplicatedLog } from '../../log/index.js'
 
@@ -10,6 +11,8 @@ export class PauseGuard {
   #tickedMs: number
   /** Read barriers that were started after a pause, and have not ended. */
   #barriers = 0
+  /** The transfers that have ended, as of the last tick. */
+  #transfers = 0
 
   constructor(log: ReplicatedLog, nowMs: number) {
     this.#log = log
@@ -20,15 +23,18 @@ export class PauseGuard {
 
   /** See `Replica.mayBeDeposed`. */
   mayBeDeposed(nowMs: number): boolean {
-    return this.#barriers > 0 || this.#hasJustResumed(nowMs)
+    return this.#transfers !== this.#log.transfers || this.#barriers > 0 || this.#hasJustResumed(nowMs)
   }
 
   tick(nowMs: number): void {
-    if (this.#hasJustResumed(nowMs)) {
+    const ended = this.#log.transferring ? this.#transfers : this.#log.transfers
+    const hasAborted = ended !== this.#transfers && this.#log.leading
+    this.#transfers = ended
+    if (hasAborted || this.#hasJustResumed(nowMs)) {
       this.#barriers++
       // If the barrier fails, there is no quorum, and the log's own timeouts end the leadership.
-      const ended = () => this.#barriers--
-      this.#log.readBarrier().then(ended, ended)
+      const done = () => this.#barriers--
+      this.#log.readBarrier().then(done, done)
     }
     this.#tickedMs = nowMs
   }
