@@ -55,11 +55,11 @@ export const QUOTA_LIMITS = {
   /** Default budget of the takes that wait, in bytes of heap. A server derives it from its heap. */
   takeBytesMax: 536_870_912,
   /** The heap that a waiting take uses besides its names, including its place in a queue. */
-  waitingTakeBytes: 2_500,
+  waitingTakeBytes: 2_300,
   /** The same for a follower's take in the leader's queue. */
   followerWaiterBytes: 1_000,
   /** The heap that each character of its names uses, in all copies. */
-  waitingBytesPerChar: 4,
+  waitingBytesPerChar: 5,
   /** Maximum number of waiting takes that are resumed in one event-loop iteration. */
   wakeSliceMax: 256,
   /** Maximum number of resumed takes in the log. The others wait until those have committed. */

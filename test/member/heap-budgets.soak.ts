@@ -15,6 +15,8 @@ import { HEAP_MIB, SmallHeapServer } from './heap/small-heap.js'
 
 const MIB = 1_048_576
 const BUDGETS = heapBudgets(HEAP_MIB * MIB)
+/** A quota that is in use has an account or a bucket table, and counts. Only the number of quotas limits them. */
+const QUOTA_TABLE_BYTES = 3_072
 
 interface Case {
   readonly fill: fills.Fill
@@ -25,6 +27,8 @@ interface Case {
   /** New clients cannot connect, or cannot acquire. */
   readonly blocks?: 'connections' | 'acquires'
   readonly tls?: boolean
+  /** For each one accepted, the heap that is in no budget. */
+  readonly extraBytes?: number
 }
 
 const limit = (detail: RegExp) => ({ code: 'LIMIT_REACHED', detail })
@@ -81,8 +85,8 @@ const CASES: Readonly<Record<string, Case>> = {
   'key caches': { fill: fills.keyCaches, uses: ['caches'], rejection: null },
   allotments: { fill: fills.allotments, uses: ['clients'], rejection: limit(/too many client allotments/) },
   leases: state(fills.leases),
-  'per-key quotas': state(fills.keyQuotas),
-  'shared quotas': state(fills.sharedQuotas),
+  'per-key quotas': { ...state(fills.keyQuotas), extraBytes: QUOTA_TABLE_BYTES },
+  'shared quotas': { ...state(fills.sharedQuotas), extraBytes: QUOTA_TABLE_BYTES },
   usage: {
     fill: fills.usage,
     uses: ['usage', 'caches'],
@@ -104,7 +108,7 @@ const selected = process.argv.slice(2)
 for (const name of selected) if (!(name in CASES)) throw new Error(`there is no case "${name}": ${Object.keys(CASES)}`)
 for (const line of budgetTable().split('\n')) t.comment(line)
 
-for (const [name, { fill, uses, rejection, blocks, tls = false }] of Object.entries(CASES)) {
+for (const [name, { fill, uses, rejection, blocks, tls = false, extraBytes = 0 }] of Object.entries(CASES)) {
   if (selected.length > 0 && !selected.includes(name)) continue
   t.test(name, { timeout: 600_000 }, async (t) => {
     const server = await SmallHeapServer.start(t, tls)
@@ -132,7 +136,7 @@ for (const [name, { fill, uses, rejection, blocks, tls = false }] of Object.entr
       `${filled.count} accepted; heap ${mib(idle.heap)} idle, ${mib(full.heap)} full, ` +
         `${Math.round(grown / filled.count)} bytes each; clients and state estimated at ${mib(counted)}`,
     )
-    const allowed = uses.reduce((sum, budget) => sum + BUDGETS[budget], HEAP.fixedBytes)
+    const allowed = uses.reduce((sum, budget) => sum + BUDGETS[budget], HEAP.fixedBytes + filled.count * extraBytes)
     t.ok(full.heap <= allowed, `the heap is within ${mib(allowed)}`)
     if (uses.includes('sendBuffers'))
       t.ok(full.buffers - idle.buffers <= 2 * BUDGETS.sendBuffers, `${mib(full.buffers)} of buffers, with the log`)

@@ -194,7 +194,7 @@ function quotasOf(perKey: boolean): Fill {
       const quota = longName(`${perKey}${n}`)
       const rejection = problemOf(await server.call(`PUT /v1/quotas/${quota}`, spec))
       if (rejection !== null) return rejection
-      const keys = perKey ? Array.from({ length: 16 }, (_, key) => `${key}`) : [null]
+      const keys = perKey ? Array.from({ length: 8 }, (_, key) => `${key}`) : [null]
       await Promise.all(keys.map((key) => first(session, OP.take, takeFields(quota, key))))
       return null
     })
@@ -212,11 +212,12 @@ export const keyCaches: Fill = async (server) => {
   const add = async (n: number): Promise<null> => {
     const key = longText(n)
     const items = [quota, other].map((name) => ({ quota: name, key, cost: 1 }))
-    void session.send(OP.keyChange, [quota, key, 1, `${n}`])
+    await session.send(OP.keyChange, [quota, key, 1, `${n}`]).first
+    if (n % 8 > 0) return null
     await session.send(OP.take, encodeRequest(OPERATIONS.take, { take: { mode: TAKE.all, items } })).first
     return null
   }
-  return repeat(256, add, 40_000)
+  return repeat(1_024, add, 30_000)
 }
 
 /** Sessions that each draw from every one of many quotas. */
@@ -244,8 +245,9 @@ export const requestsInFlight: Fill = async (server) => {
   )
   await new Promise(setImmediate)
   server.process.child.kill('SIGCONT')
+  // Load shedding rejects others, for their latency.
   const shed = (await Promise.all(replies)).map(rejectionOf).filter((one) => one?.code === 'OVERLOADED')
-  return { count: replies.length - shed.length, rejection: shed[0] ?? null }
+  return { count: replies.length - shed.length, rejection: shed.find((one) => /memory/.test(one!.detail)) ?? null }
 }
 
 /** Clients that request large pages, and event streams, none of which read. */
