@@ -2,6 +2,7 @@
 import { FORMATS, INTERNAL_OP, keyIdOf, OK, type Reply } from '@leasehold/protocol'
 import { times } from '#bench/costs/cluster.js'
 import * as build from '#bench/costs/commands.js'
+import { QuotaLinks } from '#server/machine/quotas/quota-links.js'
 import t from '#tap'
 import { acquire, request, stored } from './driver.js'
 import { per, QuotaFixture, remove, set, specOf } from './quotas/fixture.js'
@@ -137,4 +138,34 @@ t.test('a waiter is found under the member and the groups of its latest attempt'
   t.strictSame(waiters(), ['jwt:moved true', 'svc-1 false', 'jwt:other false'])
   const { settled } = f.at(f.nowMs, build.roleSet('r', []), { op: INTERNAL_OP.noop })
   t.strictSame([settled.map(({ waiter }) => waiter), waiters()], [[1, 2], ['jwt:other false']])
+})
+
+t.test('a member whose waiters have all left can have waiters again', async (t) => {
+  const f = fixture()
+  const wait = (holder: string) => acquire('a', holder, { waitMs: 60_000 })
+  f.at(f.nowMs, acquire('a', 'h'), wait('w1'), build.revoke('a'))
+  for (const member of ['n2', 'n1']) {
+    f.member = member
+    f.do(wait(member))
+  }
+  f.register('n1')
+  t.strictSame(
+    f.machine.waiters('a', 9).waiters.map(({ connected }) => connected),
+    [true, false],
+  )
+})
+
+t.test('keys that expire in one entry are marked in the order of their IDs', async (t) => {
+  const f = fixture()
+  f.do(build.accessChange({ kind: 'init', hash: build.keyHash(0) }))
+  f.at(f.nowMs, ...[3, 1, 4, 2].map((n, at) => build.keyCreate(n, `p${n}`, 1_000 + at)))
+  t.strictSame(
+    f.at(f.nowMs + 2_000).events.map(({ name }) => name),
+    ['p1', 'p2', 'p3', 'p4'],
+  )
+})
+
+t.test('links can be built from specs alone, as `leasehold apply` does', async (t) => {
+  const links = new QuotaLinks(Object.entries({ b: under('a', { guaranteedPercent: 10 }), c: under('b') }))
+  t.strictSame([links.firstDependent('a'), links.guaranteedPercent('a'), links.height('a')], ['b', 10, 2])
 })

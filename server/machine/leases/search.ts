@@ -40,8 +40,11 @@ type Steps = Generator<void, void>
 
 /** What it costs to rank a lease, in rows that are only read. */
 const RANKING_COST = 4
-/** Likewise, to look up a name's holders and waiters. */
-const LOOKUP_COST = 12
+/**
+ * Likewise, to look up a name's holders and waiters. A filter that has not filled the page within the first names is
+ * probably selective, and a scan will win, so the later names get a smaller share of the time.
+ */
+const LOOKUP_COST = { first: 8, later: 64 } as const
 
 const RANKS: Record<LeaseOrder, (state: State, name: string) => number> = {
   name: () => 0,
@@ -177,7 +180,8 @@ class Search {
   /** Visits the names under the prefixes that come after `start`, in order, until `visit` returns false. */
   *#names(start: string, visit: (name: string) => boolean): Steps {
     const { prefixes, holder, waiting } = this.#query
-    const cost = waiting || holder !== '' ? LOOKUP_COST : 1
+    const filters = waiting || holder !== ''
+    let firstLeft = 2 * this.#sliceRows
     let last = start
     for (let at = 0; at < prefixes.length; ) {
       const prefix = prefixes[at++]!
@@ -186,7 +190,7 @@ class Search {
         if (name === last) continue
         if (!visit(name)) return
         last = name
-        this.#rows += cost
+        this.#rows += filters ? LOOKUP_COST[firstLeft-- > 0 ? 'first' : 'later'] : 1
         if (this.#rows < this.#sliceRows) continue
         // The iterator does not survive a pause, so this prefix is opened again.
         at--
