@@ -50,6 +50,7 @@ jobs:
         args:
           - simulation properties --minutes 120
           - chaos durability --minutes 120
+          - memory
           - mutants --minutes 120
           - etcd pods kubernetes install bench timing
     container:
