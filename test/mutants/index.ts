@@ -12,6 +12,7 @@ import { raftMutants } from './raft.js'
 import { recordMutants } from './records.js'
 import { replicaMutants } from './replica.js'
 import { storageMutants } from './storage.js'
+import { takeMutants } from './takes.js'
 
 export const mutants: readonly Mutant[] = [
   ...accessMutants,
@@ -26,4 +27,5 @@ export const mutants: readonly Mutant[] = [
   ...recordMutants,
   ...replicaMutants,
   ...storageMutants,
+  ...takeMutants,
 ]

@@ -191,7 +191,9 @@ class Round {
     const { before, effect } = CHANGES[name]
     await client.setQuota(quota, before(base))
     if (effect === 'looser') await client.admit(quota, KEY, SMALL)
-    await Promise.all(this.#callers.map((one) => one.client.admit(quota, effect === 'looser' ? KEY : 'other key')))
+    // A follower may repeat a denial by a rate for 1 s, as after a refund.
+    const key = effect === 'looser' && name !== 'faster plan' ? KEY : 'other key'
+    await Promise.all(this.#callers.map((one) => one.client.admit(quota, key)))
   }
 
   async #watchStepDown(leader: Member): Promise<void> {

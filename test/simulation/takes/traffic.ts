@@ -10,6 +10,7 @@ const HOUR_MS = 3_600_000
 const SUPPLIES = [0, 0.3, 0.7, 1.5, 50]
 /** A burst as a multiple of the largest cost. */
 const BURSTS = [1, 2, 4, 10, 250]
+const REGION_RATE: Bandwidth = { tokens: 100, perMs: HOUR_MS, burst: 200 }
 const PLAN = 'pro'
 
 export interface Call {
@@ -46,22 +47,24 @@ export function sparseTraffic(name: string, rng: Prng): Traffic {
   }
 }
 
-/** Customers share a provider's limit, and one of them sends bursts that race for the end of its allowance. */
+/** Customers share a provider's limit and a region's key. One sends bursts that race for the end of its allowance. */
 export function customerTraffic(prefix: string, rng: Prng): Traffic {
   const rates = [{ tokens: 100, perMs: rng.pick([SECOND_MS, HOUR_MS]), burst: rng.pick([30, 100]) }]
   const provider = { name: `${prefix}/provider`, rates, parent: null }
   const customers = createKeys(`${prefix}/customers`, (isPlan) => ({ rates: [], allowance: isPlan ? 100_000 : 3 }))
+  const regions = createKeys(`${prefix}/regions`, () => ({ rates: [REGION_RATE], allowance: null }))
   const [free, paying] = customers.keys as [Key, Key]
   return {
     callers: 2,
     pauseMs: [0, 3_000],
     costMax: 2,
     burstChance: 0.2,
-    calls: [free, free, paying].map((key) => ({ method: 'takeAll', limits: [key, provider] })),
+    calls: [free, free, paying].map((key) => ({ method: 'takeAll', limits: [key, provider, regions.keys[0]!] })),
     shared: [provider],
-    keys: customers.keys,
+    keys: [...customers.keys, ...regions.keys],
     async create(client) {
-      await Promise.all([client.setQuota(provider.name, { bandwidths: rates }), customers.create(client)])
+      await client.setQuota(provider.name, { bandwidths: rates })
+      await Promise.all([customers.create(client), regions.create(client)])
     },
   }
 }

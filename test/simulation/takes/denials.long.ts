@@ -1,0 +1,4 @@
+import { testCorpus } from '../corpus.js'
+
+testCorpus('raft', 'denials')
+testCorpus('etcd', 'denials')
