@@ -281,11 +281,22 @@ export function pollPlaceOf({ take }: TokenRequest, account: TokenBalance): Poll
   return account instanceof Account && take !== null && !take.wait?.untilMs ? account.polls : null
 }
 
-/** See `PollPlace.awaitDraw`. */
-export function awaitsTurn(request: TokenRequest, nowMs: number): boolean {
-  const [need, other] = request.needs as readonly [Need, Need?]
-  if (other !== undefined || isGone(need)) return false
-  return pollPlaceOf(request, need.account)?.awaitDraw(need.least, request.sinceMs, nowMs) === true
+/** The shared quota that the request lacks tokens of, if nothing else is known to keep it from being served. */
+export function soleShortageOf(request: TokenRequest, nowMs: number): Need | null {
+  const { needs } = request
+  if (needs.length === 1) return needs[0]!.account instanceof Account ? needs[0]! : null
+  const [need, other] = needs.filter(
+    (one) => lacks(request, one) && (one.account instanceof Account || one.account.availableAtMs(one.least) > nowMs),
+  )
+  return other === undefined && need?.account instanceof Account ? need : null
+}
+
+/** Returns the account in whose queue the request now waits, or null. See `PollPlace.awaitDraw`. */
+export function awaitTurn(request: TokenRequest, nowMs: number): Account | null {
+  const need = soleShortageOf(request, nowMs)
+  if (need === null || isGone(need)) return null
+  const waits = pollPlaceOf(request, need.account)?.awaitDraw(need.least, request.sinceMs, nowMs)
+  return waits ? (need.account as Account) : null
 }
 
 const isGone = ({ account }: Need): boolean => account instanceof Account && account.isGone
@@ -296,7 +307,8 @@ const isGone = ({ account }: Need): boolean => account instanceof Account && acc
  */
 function askAgain(request: TokenRequest, nowMs: number): boolean {
   const lacking = request.needs.filter((need) => lacks(request, need))
-  if (lacking.some(({ account, least }) => account.wasShortOf(least)) && !awaitsTurn(request, nowMs)) return false
+  if (lacking.some(({ account, least }) => account.wasShortOf(least)) && awaitTurn(request, nowMs) === null)
+    return false
   for (const { account } of lacking) request.awaiting |= awaitedFor(account)
   if ((request.awaiting & AWAITING.draw) !== 0) request.drawSeq = 0
   if ((request.awaiting & AWAITING.keys) !== 0) request.keySeq = 0

@@ -73,6 +73,8 @@ export const QUOTA_LIMITS = {
   /** A turn of the callers that poll is kept for at least this long, and this share of the time to refill its cost. */
   pollKeepMsMin: 50,
   pollKeepShare: 0.1,
+  /** Their place is closed by its first turn after this long, and opened again only if others are still waiting. */
+  pollPlaceMs: 10_000,
   /** Interval at which the leader is reminded of a queue's oldest waiters. */
   announceMs: 500,
   /** Maximum number of waiters per queue whose age is reported to the leader. */

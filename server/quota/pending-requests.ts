@@ -87,6 +87,11 @@ export function newDrawTokens(
 
 export class PendingTokenRequests {
   readonly #requests = new Set<TokenRequest>()
+  readonly #onRemoved: (request: TokenRequest) => void
+
+  constructor(onRemoved: (request: TokenRequest) => void) {
+    this.#onRemoved = onRemoved
+  }
 
   get count(): number {
     return this.#requests.size
@@ -102,7 +107,9 @@ export class PendingTokenRequests {
   }
 
   remove(request: TokenRequest): void {
-    if (this.#requests.delete(request)) for (const { account } of request.needs) account.waiting--
+    if (!this.#requests.delete(request)) return
+    for (const { account } of request.needs) account.waiting--
+    this.#onRemoved(request)
   }
 
   /** Removes the requests for which `isDone` returns true. It may answer them. */

@@ -47,17 +47,16 @@ for (const [members, member] of [
     [5, 1],
     [10, 1],
     [10, 10],
-    [50, 1],
+    // With a burst of 1, even two waiting callers at different members reach only three quarters of this rate.
+    [50, 2],
   ] as const)
     t.test(`${rate}/s:${burst}, at member ${member} of ${members}`, async (t) => {
       const timely = await contended(members, rate, burst)
       const poller = poll(timely.fleet, member, (retryAfterMs) => retryAfterMs + 20 * timely.fleet.random.next())
       await timely.fleet.run(timely.runMs)
-      // At the highest rate, the caller's own pauses are as long as a turn.
-      const share = rate < 50 ? 0.2 : 0.1
       const shares = `${poller.tokens} and ${timely.waiter.tokens} of ${TURNS}`
       t.ok(
-        Math.min(poller.tokens, timely.waiter.tokens) >= share * TURNS,
+        Math.min(poller.tokens, timely.waiter.tokens) >= TURNS / 5,
         `a caller that retries on time takes turns: ${shares}`,
       )
       t.ok(poller.tokens + timely.waiter.tokens >= 0.85 * TURNS, `the rate is used: ${shares}`)
@@ -80,4 +79,20 @@ t.test('a caller that is denied twice and never returns costs a waiter nothing',
   for (const _ of [1, 2]) t.equal((await fleet.until(client.admit('q', null, 60))).admitted, false)
   await fleet.run(20_000)
   t.ok(waiter.tokens >= 19, `${waiter.tokens} of 20 tokens`)
+})
+
+t.test('customers whose takeAll is never retried get turns beside a waiting job, at any member', async (t) => {
+  const { fleet, waiter } = await contended(3, 12, 10)
+  await fleet.until(
+    fleet.admin.setQuota('customers', { perKey: true, bandwidths: ['100/s'], allowances: ['1000/month'] }),
+  )
+  const clients = [0, 1, 2].map((member) => fleet.client(member))
+  let admitted = 0
+  for (let round = 0; round < 50; round++) {
+    void clients[round % 3]!.takeAll([{ quota: 'customers', key: 'k' }, { quota: 'q' }]).then((admission) => {
+      if (admission.admitted) admitted++
+    })
+    await fleet.run(300)
+  }
+  t.ok(admitted >= 35 && admitted + waiter.tokens >= 0.95 * 180, `${admitted} of 50, beside ${waiter.tokens}`)
 })

@@ -328,3 +328,18 @@ t.test('tokens that a slow stream of takes leaves at a member are returned befor
   await f.cluster.advance(2 * L.idleMs)
   t.equal(await f.take(890, { items: [shared(890)] }), 'took 890 by exact')
 })
+
+t.test('the tokens of a key are returned at once if a shared quota denies their take', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['1000/h'] })
+  await setShared(f, { bandwidths: ['1/d'], initial: 0 })
+  for (const [round, [here, there]] of [
+    [f.leader, f.follower],
+    [f.follower, f.leader],
+    [f.leader, f.follower],
+  ].entries()) {
+    const key = `k${round}`
+    t.equal(await f.take(1, { at: here!, items: [{ quota: 'q', key, cost: 600 }, shared()] }), 'denied by ')
+    await f.cluster.advance(5)
+    t.equal(await f.take(1_000, { at: there!, key }), 'took 1000')
+  }
+})

@@ -27,15 +27,15 @@ export function ThrottledQuotas({
 }): JSX.Element | null {
   const { access, rules } = useContext(IdentityContext)
   const mayRead = access === 'off' || rules.some(({ verbs }) => verbs.includes('quota:read'))
-  const order = useRoute().params.quotas === 'waiting' ? 'waiting' : 'denied'
+  const order = useRoute().params.quotas === 'waiting' ? 'waiting' : 'throttled'
   const resource = `quotas${query({ order, prefix, limit: limit + 1 })}`
   const poll = usePoll<Page>(mayRead ? resource : null, { intervalMs: INTERVAL_MS })
   const { data } = poll
   // With the other order, the buttons must stay.
-  if (!mayRead || (order === 'denied' && !data?.quotas.length)) return data ? <NoThrottling page={data} /> : null
+  if (!mayRead || (order === 'throttled' && !data?.quotas.length)) return data ? <NoThrottling page={data} /> : null
   const isCut = data !== undefined && data.quotas.length > limit
   const notes = {
-    denied: isCut ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes',
+    throttled: isCut ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes',
     waiting: isCut ? `The ${limit} with the longest waits` : 'Quotas with waiting takes',
   }
   const button = (label: string, value: typeof order): JSX.Element => (
@@ -47,7 +47,7 @@ export function ThrottledQuotas({
     <Card
       title="Throttling"
       note={notes[order]}
-      actions={[button('Most denied', 'denied'), button('Longest wait', 'waiting')]}
+      actions={[button('Most denied', 'throttled'), button('Longest wait', 'waiting')]}
     >
       <Loaded poll={poll}>{(page) => <Rows page={page} limit={limit} />}</Loaded>
     </Card>

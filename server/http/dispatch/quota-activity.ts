@@ -35,8 +35,8 @@ interface MemberReport extends ActivityReport {
   readonly askedMs: number
 }
 
-/** `denied` has the quotas with denials, and then those with only waiting takes. */
-export type Order = 'denied' | 'waiting'
+/** `throttled` has the quotas with denials, and then those with only waiting takes. */
+export type Order = 'denied' | 'waiting' | 'throttled'
 
 interface Coverage {
   readonly missingMembers?: string[]
@@ -191,7 +191,7 @@ const totalsOf = (reports: readonly ActivityReport[], quota: string) =>
 
 function throttlingQuotas(reports: readonly ActivityReport[], order: Order) {
   const [counts, waits] = [quotaCounts(reports), quotaWaits(reports)]
-  const denying = order === 'denied' ? [...counts].filter(([, takes]) => takes.denied + takes.shadowDenied > 0) : []
-  const names = [...denying.map(([name]) => name), ...waits.keys()]
+  const denying = order !== 'waiting' ? [...counts].filter(([, takes]) => takes.denied + takes.shadowDenied > 0) : []
+  const names = [...denying.map(([name]) => name), ...(order === 'denied' ? [] : waits.keys())]
   return new Map(names.map((name) => [name, totals(counts.get(name), waits.get(name))]))
 }

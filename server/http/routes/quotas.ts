@@ -148,7 +148,7 @@ function listRoute(app: App, context: Context, activity: ClusterQuotaActivity): 
     async (request, reply) => {
       const { after, order, limit = LIMITS.pageDefault } = request.query
       const prefix = checkPrefix(request.query.prefix ?? '', 'prefix')
-      if (order === 'denied' || order === 'waiting') {
+      if (order !== undefined && order !== 'name') {
         if (after !== undefined)
           throw new ProtocolError(
             'INVALID_ARGUMENT',

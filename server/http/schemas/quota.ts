@@ -146,8 +146,8 @@ export const QuotaListQuery = Exact({
   ...ListQuery.properties,
   order: Type.Optional(
     Enum(
-      ['name', 'denied', 'waiting'],
-      'denied lists up to 100 quotas with recent denials, most denied first, and then those that have only waiting takes. waiting lists those with waiting takes, longest wait first. Both add takes and waiting',
+      ['name', 'denied', 'waiting', 'throttled'],
+      'denied lists up to 100 quotas with recent denials, most denied first, with their takes. waiting lists those with waiting takes, longest wait first. throttled lists both, in that order',
     ),
   ),
 })

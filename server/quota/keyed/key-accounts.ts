@@ -101,6 +101,14 @@ export class KeyAccounts {
     }
   }
 
+  /** Returns the tokens of an account that no request waits for, so that other members can use them. */
+  release(account: KeyAccount, nowMs: number): void {
+    if (account.waiting > 0 || account.free === 0) return
+    account.unused += account.free
+    account.free = 0
+    this.#returnUnused(account, nowMs)
+  }
+
   /** Returns an account's unused tokens: immediately on the leader, otherwise with the next request to it. */
   #returnUnused(account: KeyAccount, nowMs: number): void {
     const view = this.#replica.state.quota(account.name)

@@ -146,6 +146,13 @@ export class KeyedLimiter {
     request.awaiting &= ~AWAITING.keys
   }
 
+  /** Call after a take from several accounts has been answered. If it was denied, it has left tokens in some of them. */
+  release({ needs }: TokenRequest): void {
+    if (needs.length === 1) return
+    for (const { account } of needs)
+      if (account instanceof KeyAccount) this.#accounts.release(account, this.#deps.clock.monotonicMs())
+  }
+
   /** Sends a request to the leader at the end of this event-loop iteration, or once the one in flight is answered. */
   scheduleSend(): void {
     if (this.#requests.isInFlight || this.#sendScheduled) return

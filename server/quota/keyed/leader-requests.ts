@@ -143,8 +143,9 @@ export class LeaderRequests {
     const peeks = this.#peeks.splice(0, firstExcess < 0 ? this.#peeks.length : firstExcess)
     if (demands.size + peeks.length === 0) return
     const requests = [...demands].map(([account, { least, wanted }]): NamedKeyRequest => {
-      const { name: quota, key, unused: returned, plan } = account
+      // This may add expired tokens to those that are returned.
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
+      const { name: quota, key, unused: returned, plan } = account
       account.unused = 0
       this.#accounts.returning.delete(account)
       return {

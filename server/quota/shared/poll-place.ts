@@ -22,8 +22,10 @@ interface PolledAccount {
 
 export class PollPlace {
   readonly #account: PolledAccount
-  /** When the first take since the last turn was denied. */
+  /** When the place last had its turn, or was opened. */
   #sinceMs = 0
+  /** When it was opened because others were waiting. Later, its own place in the queue would look the same. */
+  #openedMs = 0
   /** The place is forgotten at this time. 0 if there is none. */
   #untilMs = 0
   /** A take that arrives between these times is on time. An earlier one shows nothing. */
@@ -60,7 +62,7 @@ export class PollPlace {
       this.#untilMs = 0
       const othersWait = queue.size > 0 || nowMs - queue.servedMs < L.cycleMsMax || this.#account.isContended(nowMs)
       if (!othersWait) return
-      this.#sinceMs = nowMs
+      this.#sinceMs = this.#openedMs = nowMs
     }
     const dueMs = retryMs + (retryMs - nowMs) * L.jitterRatio
     if (arrivedMs >= this.#promptFromMs) this.#isPrompt = arrivedMs < this.#promptUntilMs
@@ -73,11 +75,12 @@ export class PollPlace {
     else this.#leave()
   }
 
-  /** Any admission is the place's turn. */
+  /** Any admission is the place's turn, after which it moves to the end. */
   served(cost: number, nowMs: number): void {
     if (this.#untilMs === 0) return
     this.#leave()
-    this.#untilMs = 0
+    this.#sinceMs = nowMs
+    this.#untilMs = nowMs - this.#openedMs < L.pollPlaceMs ? nowMs + L.keyPollGraceMs + L.keyPollLateMs : 0
     this.#promptFromMs = nowMs
     this.#promptUntilMs = nowMs + this.#keepMs(cost)
   }

@@ -8,7 +8,7 @@
 import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
 import type { DrawResult } from '../../replica/index.js'
 import type { QuotaActivity } from '../activity/quota-activity.js'
-import { awaitsTurn } from '../dispenser.js'
+import { awaitTurn, soleShortageOf } from '../dispenser.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import {
   AWAITING,
@@ -130,18 +130,19 @@ export class SharedLimiter {
    * Whether the request should wait for the imminent draw of its quota's wait queue. It can compete for tokens in that
    * draw, whereas between such draws it would never find any.
    */
-  joinsQueueDraw({ needs, session }: TokenRequest, nowMs: number): boolean {
-    const { account } = needs[0]!
-    if (needs.length > 1 || !(account instanceof Account) || !this.queues.accounts.has(account)) return false
+  joinsQueueDraw(request: TokenRequest, nowMs: number): boolean {
+    const { session } = request
+    const account = this.queues.accounts.size === 0 ? null : soleShortageOf(request, nowMs)?.account
+    if (!(account instanceof Account) || !this.queues.accounts.has(account)) return false
     if (session !== null && !account.repliedSessions.has(session)) return false
     return account.exhaustedUntilMs > 0 && account.queue.dueMs <= nowMs + L.cycleMsMax
   }
 
   /** Lets a take without a wait use the place of the callers that poll, if their tokens are due soon. */
   joinsAsPoll(request: TokenRequest, nowMs: number): boolean {
-    if (!awaitsTurn(request, nowMs)) return false
-    this.activateQueue(request.needs[0]!.account as Account, nowMs)
-    return true
+    const account = awaitTurn(request, nowMs)
+    if (account !== null) this.activateQueue(account, nowMs)
+    return account !== null
   }
 
   /** Whether there is no leader, or the draw in flight is overdue. */

@@ -66,7 +66,7 @@ export class Rates {
   readonly keyed: KeyedLimiter
   readonly shared: SharedLimiter
   readonly #deps: RatesDeps
-  readonly #pending = new PendingTokenRequests()
+  readonly #pending = new PendingTokenRequests((request) => this.keyed.release(request))
   readonly #dispenser: Dispenser
   #stopTicking: (() => void) | null = null
 
@@ -120,7 +120,10 @@ export class Rates {
     const isFirst = this.#dispenser.isFirstInLine(pending)
     if (isFirst) this.keyed.fetchLocally(pending, nowMs)
     if (isFirst && this.#dispenser.serve(pending, nowMs)) this.shared.prefetchIfLow(needs, nowMs)
-    else this.#wait(pending, nowMs)
+    else {
+      this.#wait(pending, nowMs)
+      this.keyed.release(pending)
+    }
   }
 
   /** Answers as `take` would, without taking anything. For a key, a follower has to ask the leader. */

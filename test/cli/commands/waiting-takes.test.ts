@@ -35,12 +35,12 @@ t.test('list, get, top and key show waiting takes after their other columns and 
     const [shared, perKey] = [await json('get partner'), await json('key crawl host')]
     return shared.waiting?.takes === 3 && perKey.waiting?.takes === 1 && (await json('get crawl')).waiting?.takes === 1
   })
-  for (const order of ['denied', 'waiting'])
-    t.strictSame((await shown(`list --order ${order}`)).sort(), [
-      'NAME DENIED WOULD-DENY ADMITTED LIMIT KIND WAITING WAITED',
-      'crawl 0 0 2 1/d per key 1 TIME',
-      'partner 0 0 0 1/d - 3 TIME',
-    ])
+  t.equal(await ok('quota list --order denied'), '')
+  t.strictSame((await shown('list --order waiting')).sort(), [
+    'NAME DENIED WOULD-DENY ADMITTED LIMIT KIND WAITING WAITED',
+    'crawl 0 0 2 1/d per key 1 TIME',
+    'partner 0 0 0 1/d - 3 TIME',
+  ])
   t.equal((await shown('get partner')).at(-1), 'waiting 3 takes, the longest for TIME')
   t.strictSame(await shown('key crawl host'), ['0 of 1 left, full in TIME; waiting: 1 take, for TIME'])
   t.strictSame(await shown('key crawl idle'), ['0 of 1 left, full in TIME'])

@@ -49,7 +49,7 @@ export async function jobsWaitForTokens(t: Test, fixture: ConsoleFixture): Promi
   await cluster.applied()
   const headers = { authorization: `Bearer ${key}` }
   const read = (resource: string) => fixture.http('GET', resource, undefined, headers)
-  for (const order of ['waiting', 'denied']) {
+  for (const order of ['waiting', 'throttled']) {
     const { quotas } = (await (await read(`quotas?order=${order}`)).json()) as { quotas: { name: string }[] }
     t.strictSame(
       quotas.map(({ name }) => name),

@@ -158,6 +158,10 @@ t.test('the list has the quotas with denials first, or those with the longest wa
   t.strictSame(await list('order=denied'), [
     ['b/denying', undefined],
     ['b/both', 2],
+  ])
+  t.strictSame(await list('order=throttled'), [
+    ['b/denying', undefined],
+    ['b/both', 2],
     ['b/old', 2],
     ['b/young', 2],
   ])
@@ -205,7 +209,7 @@ t.test('an answer names the members whose waiting takes it lacks', async (t) => 
   ] as const) {
     ;[older, down] = [isOlder, isDown]
     await fleet.run(REPORTED_MS)
-    for (const path of ['?order=waiting&prefix=d', '?order=denied&prefix=d', '/d/activity', '/d/top?key=k']) {
+    for (const path of ['?order=waiting&prefix=d', '?order=throttled&prefix=d', '/d/activity', '/d/top?key=k']) {
       const { quotas, waiting = quotas[0].waiting, outdatedMembers, missingMembers } = await get(path)
       t.strictSame([waiting.takes, outdatedMembers?.[0], missingMembers?.[0]], [takes, ids[older], ids[down]], path)
     }

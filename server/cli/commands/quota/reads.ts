@@ -69,7 +69,7 @@ export const listQuotas = command({
       type: 'string',
       choices: ['name', 'denied', 'waiting'],
       value: 'ORDER',
-      help: 'denied: list up to 100 quotas with denials in the last 5 minutes, most denied first, or with waiting takes; waiting: only those, longest wait first',
+      help: 'denied: list up to 100 quotas with denials in the last 5 minutes, most denied first; waiting: those with waiting takes, longest wait first',
     },
     ...listFlags,
   },
