@@ -21,9 +21,9 @@ const SPARE = 1 + INTAKE_LIMITS.spareEntriesShare
 
 export const HEAP = {
   /** Code, and the tables that have a small fixed size. */
-  fixedBytes: 30 * MIB,
-  /** Left free for the garbage collector. V8 gives up if collections take most of the time while less is free. */
-  collectorShare: 0.2,
+  fixedBytes: 32 * MIB,
+  /** Left free for the garbage collector. V8 gives up if collections of a nearly full heap take most of the time. */
+  collectorShare: 1 / 6,
   /** A heap whose rest would be smaller than `restBytesWanted` leaves only this much free. */
   collectorMin: { bytes: 16 * MIB, share: 0.025 },
   /** With this rest, each maximum in the manual can be reached. */
@@ -69,8 +69,8 @@ export function heapBudgets(heapBytes: number): HeapBudgets {
   const usage = Math.floor(state * USAGE_BUDGET.stateShare)
   const sendBuffers = Math.floor(heapBytes * HEAP.sendBuffersShare)
   const assigned = HEAP.fixedBytes + replicatedBytes({ state, usage }) + sendBuffers * SEND_BUFFERS.heapShare
-  const wanted = Math.min(usableBytes(heapBytes) - assigned, HEAP.restBytesWanted)
-  const rest = Math.max(heapBytes * (1 - HEAP.collectorShare) - assigned, wanted, HEAP.restBytesMin)
+  const wanted = Math.max(heapBytes * (1 - HEAP.collectorShare) - assigned, HEAP.restBytesWanted)
+  const rest = Math.max(Math.min(wanted, usableBytes(heapBytes) - assigned), HEAP.restBytesMin)
   const partOf = (name: keyof typeof HEAP.rest): number => Math.floor(rest * HEAP.rest[name])
   return {
     state,

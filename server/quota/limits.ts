@@ -10,7 +10,7 @@ export const QUOTA_LIMITS = {
   /** Maximum number of client allotments per member. */
   allotmentsMax: 100_000,
   /** The heap that one of them uses. */
-  allotmentBytes: 256,
+  allotmentBytes: 384,
   /** Maximum number of demands in one draw. Further demands wait for the next draw. */
   demandsPerDrawMax: 4_096,
 

@@ -65,7 +65,18 @@ async function openUntilRejected(server: SmallHeapServer, open: (n: number) => P
 }
 
 const acquireFields = ({ welcome }: RawSession, seq: number, name: string, waitMs: number, meta: string | null) =>
-  [seq, seq, welcome.clusterMs, name, meta === null ? 'h' : longName('holder'), HOUR_MS, waitMs, 0, 0, meta] as const
+  [
+    seq,
+    waitMs > 0 ? 1 : seq,
+    welcome.clusterMs,
+    name,
+    meta === null ? 'h' : longName('holder'),
+    HOUR_MS,
+    waitMs,
+    0,
+    0,
+    meta,
+  ] as const
 
 const takeFields = (quota: string, key: string | null, waitMs?: number): readonly unknown[] =>
   encodeRequest(OPERATIONS.take, { take: { mode: TAKE.all, items: [{ quota, key, cost: 1 }] }, waitMs })
