@@ -95,6 +95,8 @@ export interface TakeRequest extends TakeOptions {
   readonly countsAttempts?: boolean
   /** Called when a queued take is about to be served. It may still withdraw the take. Never sent either. */
   readonly onTurn?: () => void
+  /** Replaces 1 + `behind` in the waiting counts, for a take whose later requests update that. Never sent either. */
+  readonly countWaiting?: () => number
 }
 
 /** The take of a session's request. It is one literal because a spread is several times slower. */

@@ -142,6 +142,41 @@ class WaitingTakeTest(Case):
             callers += {header_of(request, "Leasehold-Caller") for request in stub.requests}
         self.assertEqual((len(callers), len(set(callers))), (2, 2))
 
+    def test_each_poll_reports_the_takes_behind_it(self):
+        def handle(request):
+            if len(stub.requests) > 1:
+                return TAKEN
+            polled.set()
+            joined.wait(60)
+            return problem(409, "STILL_WAITING")
+
+        async def scenario(quota):
+            takes = [asyncio.create_task(quota.take(key="a"))]
+            await asyncio.to_thread(polled.wait, 60)
+            takes += [asyncio.create_task(quota.take(key="a")) for _ in range(2)]
+            await asyncio.sleep(0)
+            joined.set()
+            await asyncio.gather(*takes)
+
+        polled, joined, stub = threading.Event(), threading.Event(), Stub(self, handle)
+        self.run_async(stub.url, scenario)
+        reported = [int(header_of(request, "Leasehold-Behind")) for request in stub.requests]
+        self.assertEqual((reported[0], reported[-3:]), (0, [2, 1, 0]))
+
+    def test_requests_report_which_denials_are_not_final(self):
+        self.detect_no_stalls()
+        now = [0.0]
+
+        def handle(request):
+            now[0] += 0.25
+            return problem(409, "STILL_WAITING") if len(stub.requests) == 1 else TAKEN
+
+        for wait, expected in ((None, [2**53 - 1] * 2), (7200, [7_200_000, 7_199_750])):
+            now[0], stub = math.ceil(time.monotonic()), Stub(self, handle)
+            with mock.patch("time.monotonic", lambda: now[0]):
+                self.run_async(stub.url, lambda quota, wait=wait: quota.take(key="a", wait=wait))
+            self.assertEqual([int(header_of(one, "Leasehold-Retries-Within-Ms")) for one in stub.requests], expected)
+
     def test_canceled_and_expired_takes_leave_and_cost_nothing(self):
         self.create(10, 3000_000, perKey=True)
 

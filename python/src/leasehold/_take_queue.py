@@ -7,6 +7,9 @@ limited to one take per round trip, or per turn, while a Node.js client draws fo
 A take that an allowance denies may have to wait for weeks, so it moves to a queue for its plan and cost, and lets
 smaller takes pass.
 
+A member holds a take for at most an hour, and denies one that needs longer, so such a take is repeated.
+Headers keep it, and the takes behind it, in the member's waiting counts and out of its denials.
+
 An outage is a run of failed attempts by a queue's first take, without a response in between. If the quota fails open, a
 take may leave the queue once that has lasted for its `timeout`: see `InOutage`. Only a failed attempt ends such a take,
 so a long wait at a healthy member never does.
@@ -36,6 +39,7 @@ _POLLS_PER_SECOND = 50
 _UPGRADE_CHECK_INTERVAL = 10.0
 _TURN = 0.05  # A batch waits for at most this much refill, which is also the most that its canceled takes can waste.
 _BATCH_WAIT_MAX = 5.0
+_RETRIES_WITHIN_MS_MAX = 2**53 - 1
 
 InOutage = Literal["wait", "raise_if_new", "raise"]
 """What a take does in an outage if its quota fails open. It is new until a member responds to it or to a take ahead."""
@@ -202,8 +206,16 @@ class WaitingTake:
         if waiter.abandoned and waiter.admission is not None:
             refund(self._transport, [(self._name, waiter.take)], waiter.admission)
 
-    def _new_request(self, take: Take) -> TakeRequest:
-        return TakeRequest(self._transport, [(self._name, take)], observer=self)
+    def _new_request(self, take: Take, is_batch: bool = False) -> TakeRequest:
+        def headers() -> dict[str, str]:
+            # After the denial of a batch, each take asks for itself.
+            left = math.inf if is_batch else max(0.0, self._waiter.deadline - time.monotonic())
+            return {
+                "Leasehold-Behind": str(max(0, len(self._queue.waiters) - 1)),
+                "Leasehold-Retries-Within-Ms": str(int(min(left * 1000, _RETRIES_WITHIN_MS_MAX))),
+            }
+
+        return TakeRequest(self._transport, [(self._name, take)], observer=self, current_headers=headers)
 
     def _is_final(self, admission: Admission) -> bool:
         """No window admits a cost above an allowance. Only an operator could, so a wait might never end."""
@@ -288,7 +300,7 @@ class WaitingTake:
                     waiter.wakeup.set()
 
     async def _request_batch(self, cost: int, deadline: float | None) -> Admission | None:
-        request = self._new_request(replace(self._waiter.take, cost=cost))
+        request = self._new_request(replace(self._waiter.take, cost=cost), is_batch=True)
         try:
             return await (self._send(request) if deadline is None else self._long_poll(request, deadline))
         except BaseException as error:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -32,7 +32,12 @@ class TakeRequest:
     """`many` selects the route for several quotas."""
 
     def __init__(
-        self, transport: Transport, items: Sequence[Item], many: bool = False, observer: Observer | None = None
+        self,
+        transport: Transport,
+        items: Sequence[Item],
+        many: bool = False,
+        observer: Observer | None = None,
+        current_headers: Callable[[], dict[str, str]] | None = None,
     ) -> None:
         self._transport, self._items, self._observer = transport, items, observer
         self._names = tuple(name for name, _ in items)
@@ -41,7 +46,7 @@ class TakeRequest:
             {"items": [{"quota": name, **_fields(take)} for name, take in items]} if many else _fields(items[0][1])
         )
         path = "/v1/quotas/take" if many else _take_path(items[0][0])
-        self._call = Call("POST", path, expect=("taken",), attempts=0)
+        self._call = Call("POST", path, expect=("taken",), attempts=0, current_headers=current_headers)
         self._admission: Admission | None = None
         """Set once the outcome is known."""
 
@@ -86,6 +91,7 @@ class TakeRequest:
         last, headers = self._call, {"Idempotency-Key": self._key}
         self._call = Call("POST", last.path, self._body, headers, last.expect, observer=self._observer, **options)
         self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
+        self._call.current_headers = last.current_headers
         return self._call
 
     def _decide(self, reply: Reply) -> Admission:

@@ -93,6 +93,8 @@ class Call:
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
     waiting_since: float | None = None
     """The `time.monotonic()` that sets a waiting take's place in the queue, at any member."""
+    current_headers: Callable[[], dict[str, str]] | None = None
+    """Returns the headers whose values change from one attempt to the next."""
     attempts: int | None = None
     """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
     maybe_executed: bool = False
@@ -540,6 +542,8 @@ class Transport:
             if call.waiting_since is not None:
                 waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
                 call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
+            if call.current_headers is not None:
+                call.headers.update(call.current_headers())
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, sending.runtime.now() + patience) if call.repeatable or wait else deadline
             if call.attempts is not None:

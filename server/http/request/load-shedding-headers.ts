@@ -32,7 +32,8 @@ export function parseLoadSheddingHeaders(headers: IncomingHttpHeaders): LoadShed
 
 /** Parses a header's value. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseInteger(text: string | string[], name: string, min: number, max: number): number {
-  const value = typeof text === 'string' && /^\d{1,9}$/.test(text) ? Number(text) : Number.NaN
+  const digits = max < 1e9 ? /^\d{1,9}$/ : /^\d{1,16}$/
+  const value = typeof text === 'string' && digits.test(text) ? Number(text) : Number.NaN
   if (value >= min && value <= max) return value
   throw new ProtocolError('INVALID_ARGUMENT', `${name}: must be a whole number from ${min} to ${max}`)
 }

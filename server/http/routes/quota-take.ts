@@ -19,11 +19,14 @@ import {
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App, Context } from '../context.js'
 import { dispatch, sendFailure } from '../dispatch/mutation.js'
+import { willRetry } from '../dispatch/retrying-takes.js'
 import { sendProblem } from '../observability/request-span.js'
 import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { parseInteger } from '../request/load-shedding-headers.js'
 import { BODY_ERRORS, IdempotentHeaders, NameParams, NoQuery, responses, TakeHeaders } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
+
+const BEHIND_MAX = 999_999_999
 
 const TAKE_ERRORS = [
   ...BODY_ERRORS,
@@ -59,7 +62,8 @@ export function takeRoutes(app: App, context: Context): void {
       const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
       if (peek && waitMs) throw new ProtocolError('INVALID_ARGUMENT', 'waitMs and peek cannot be combined')
       const wait = waitMs !== undefined && !peek && { waitMs, ...placeOf(request) }
-      return take(context, request, reply, { mode: takeMode(upTo, peek), items: [item], ...wait }, item.quota)
+      const fields = { mode: takeMode(upTo, peek), items: [item], retriesWithinMs: retriesWithin(request), ...wait }
+      return take(context, request, reply, fields, item.quota)
     },
   )
   app.post(
@@ -87,13 +91,20 @@ export function takeRoutes(app: App, context: Context): void {
   )
 }
 
-/** What sets a waiting take's place in its queue. Throws ProtocolError INVALID_ARGUMENT. */
-function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: number } {
+/** Throws ProtocolError INVALID_ARGUMENT. */
+function retriesWithin({ headers }: FastifyRequest): number {
+  const header = headers['leasehold-retries-within-ms']
+  return header === undefined ? 0 : parseInteger(header, 'Leasehold-Retries-Within-Ms', 0, Number.MAX_SAFE_INTEGER)
+}
+
+/** A waiting take's place in its queue, and in its client's. Throws ProtocolError INVALID_ARGUMENT. */
+function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: number; behind: number } {
   const ageMs = parseInteger(headers['leasehold-waited-ms'] ?? '0', 'Leasehold-Waited-Ms', 0, TAKE_AGE_MS_MAX)
+  const behind = parseInteger(headers['leasehold-behind'] ?? '0', 'Leasehold-Behind', 0, BEHIND_MAX)
   // Leasehold-Client can be the principal, so replicas of a service share it.
   const own = headers['leasehold-caller']
   const name = own === undefined ? headers['leasehold-client'] : checkName(own, 'Leasehold-Caller')
-  return { caller: `${span.principal} ${name}`, ageMs }
+  return { caller: `${span.principal} ${name}`, ageMs, behind }
 }
 
 /** Adds what identifies the take's retries. Any key is valid, because only its digest is kept. */
@@ -141,6 +152,9 @@ async function take(
       whenUnavailable,
     })
   }
+  // The dispatcher has judged by the retry time alone, and so misses some denials that are final.
+  if (decision.reply.retryAfterMs < (takeRequest.retriesWithinMs ?? 0) && !willRetry(takeRequest, decision))
+    context.intake.quotas.activity.countDenial(decision.item, false, context.clock.monotonicMs())
   const { detail, remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
   const nextMs = retryDelayMs(decision.reply)
   setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })

@@ -421,6 +421,10 @@ export const TakeHeaders = Type.Object({
   'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
   'leasehold-caller': Header('With waitMs: who takes turns at a shared quota; default: Leasehold-Client'),
   'leasehold-waited-ms': Header('With waitMs: how long the take has already waited, which sets its place in the queue'),
+  'leasehold-behind': Header('With waitMs: how many takes wait in the client behind this one, for the waiting counts'),
+  'leasehold-retries-within-ms': Header(
+    'The client repeats a take whose retry time is shorter, so that is not counted as a denial',
+  ),
 })
 
 /** The schema of a response, for the compiler only. If Fastify saw it, handlers could not return their reply. */

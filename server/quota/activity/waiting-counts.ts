@@ -24,9 +24,11 @@ export class WaitingCounts {
   #quotas: ReadonlyMap<string, WaitingRow> | null = null
   readonly #keys = new Map<string, Required<WaitingReport>>()
   #expiresMs = Number.NEGATIVE_INFINITY
+  /** Adds the takes that wait outside the quota service. Set by the HTTP server. */
+  withOthers: (entries: Iterable<Entry>, quota?: string) => Iterable<Entry> = (entries) => entries
 
   constructor(waiting: ListWaiting) {
-    this.#waiting = waiting
+    this.#waiting = (quota) => this.withOthers(waiting(quota), quota)
   }
 
   /** The quotas that have waiting takes, longest wait first. `nowMs` is on the monotonic clock. */

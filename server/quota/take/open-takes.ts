@@ -145,7 +145,7 @@ export class OpenTakes {
         let [takes, sinceMs] = [0, nowMs]
         for (const take of ofKey) {
           if (take.stage === 'log' || nowMs - take.sinceMs < L.cycleMsMax) continue
-          takes += 1 + take.behind
+          takes += take.request.countWaiting?.() ?? 1 + take.behind
           sinceMs = Math.min(sinceMs, take.sinceMs)
         }
         if (takes > 0) yield { quota, key, takes, sinceMs }

@@ -1,4 +1,5 @@
 /** Counts of waiting takes over HTTP and in metrics, with the shipped client on three in-memory members. */
+import { setImmediate } from 'node:timers/promises'
 import type { Client } from '@leasehold/client'
 import type { App, AskPeers } from '@leasehold/server/http'
 import { pino } from 'pino'
@@ -230,4 +231,74 @@ t.test("each member's metrics have its own waiting takes", async (t) => {
   t.equal(Math.round((await scrape(1, 'longest_wait_seconds')).e! / 10), 3)
   await stop()
   t.strictSame(await scrape(1, 'longest_wait_seconds'), { '(other)': 0 })
+})
+
+let requests = 0
+/** Sends one poll of a take with the headers of the Python client. Resolves to the status. */
+async function poll(quota: string, fields: object, headers: object): Promise<number> {
+  const request = apps[0]!.inject({
+    method: 'POST',
+    url: `/v1/quotas/${quota}/take`,
+    payload: { waitMs: 3_600_000, ...fields },
+    headers: {
+      'idempotency-key': `take${++requests}`,
+      'leasehold-poll-ms': 1_500,
+      'leasehold-waited-ms': 1_000,
+      'leasehold-retries-within-ms': Number.MAX_SAFE_INTEGER,
+      ...headers,
+    },
+  })
+  let status = 0
+  void request.then(({ statusCode }) => (status = statusCode))
+  // Reading the body takes turns of the real event loop.
+  while (status === 0) await setImmediate().then(() => fleet.run(20))
+  return status
+}
+
+/** The quota's waiting takes and its denials. */
+async function totalsOf(quota: string): Promise<[number, number]> {
+  const { quotas } = await get(`?order=denied&prefix=${quota}`)
+  return [quotas[0]?.waiting?.takes ?? 0, quotas[0]?.takes?.denied ?? 0]
+}
+
+t.test('each poll updates the number of takes behind it', async (t) => {
+  await fleet.set('f', { bandwidths: [{ tokens: 1, perMs: 600_000 }], initial: 0 })
+  for (const behind of [9, 20, 0]) {
+    t.equal(await poll('f', {}, { 'idempotency-key': 'same', 'leasehold-behind': behind }), 409)
+    t.strictSame(await totalsOf('f'), [1 + behind, 0])
+  }
+})
+
+t.test('a take that is repeated because it must wait for over an hour is waiting, and not denied', async (t) => {
+  const { wait } = await start(t, ['gPaused'], { gBlocked: ['k'] })
+  await fleet.until(fleet.admin.quota('gPaused').pause('3h'))
+  await fleet.until(fleet.admin.quota('gBlocked').block('k', '3h'))
+  await fleet.until(fleet.admin.setQuota('gUsed', { perKey: true, allowances: ['1/month'] }))
+  await fleet.until(fleet.admin.admit('gUsed', 'k'))
+  for (const [quota, fields] of [
+    ['gPaused', {}],
+    ['gBlocked', { key: 'k' }],
+    ['gUsed', { key: 'k' }],
+  ] as const) {
+    for (const behind of [2, 4, 0]) {
+      t.equal(await poll(quota, fields, { 'leasehold-behind': behind }), 429)
+      await fleet.run(2_000)
+      t.strictSame(await totalsOf(quota), [1 + behind, 0], quota)
+    }
+    await fleet.run(REPORTED_MS)
+    t.strictSame(await totalsOf(quota), [0, 0], 'until its client stops asking')
+    await poll(quota, fields, {})
+    await poll(quota, fields, { 'leasehold-retries-within-ms': 3_600_000 })
+    await fleet.run(2_000)
+    t.strictSame(await totalsOf(quota), [0, 1], 'or gets a final denial')
+  }
+  await poll('gUsed', { key: 'k', cost: 2 }, {})
+  await fleet.run(2_000)
+  t.strictSame(await totalsOf('gUsed'), [0, 2], 'a cost above the allowance is final')
+
+  wait(clients[0], 3, 'gBlocked', 'k')
+  await fleet.run(REPORTED_MS)
+  for (const caller of ['a', 'b']) await poll('gBlocked', { key: 'k' }, { 'leasehold-caller': caller })
+  await fleet.run(2_000)
+  t.strictSame(countsOf((await get('/gBlocked/top?order=waiting')).keys), [['k', 5]], 'a key has one row')
 })
