@@ -15,7 +15,9 @@ import type { QuotaReplies, Rejection } from './replies.js'
  * - `state`: the replicated state. Only a member that no other can replace knows that its copy is current.
  */
 export function mayAnswerFrom(source: 'buckets' | 'state', replica: Replica, nowMs: number): boolean {
-  return source === 'state' ? replica.isOnlyMember : replica.leads && !replica.mayBeDeposed(nowMs)
+  return source === 'state'
+    ? replica.isOnlyMember
+    : replica.leads && !replica.mayBeDeposed(nowMs) && !replica.awaitsFirstAllowance
 }
 
 /** Whether a rejection could be the result of outdated state. */

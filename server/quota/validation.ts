@@ -75,14 +75,15 @@ export class QuotaValidator {
 
   /**
    * Whether a cached rejection should be rechecked, because tokens may have been returned since. This allows at most
-   * one draw per cycle for a shared quota, and one request to the leader per `keyRejectionTtlMs` for a key.
+   * one draw per cycle for a shared quota, which a take may join until it returns, and one request to the leader per `keyRejectionTtlMs` for a key.
    */
   shouldRecheck(needs: readonly Need[], nowMs: number): boolean {
     for (const { account, least } of needs) {
       const lacking = least - account.free
-      if (lacking <= 0) continue
+      if (lacking <= 0 || account.availableAtMs(least) <= nowMs) continue
       if (account instanceof KeyAccount && account.isStale(nowMs)) continue
-      if (!(account instanceof Account) || nowMs - account.lastDrawMs < account.cycleMs) return false
+      if (!(account instanceof Account) || nowMs - Math.min(account.lastDrawMs, account.updatedMs) < account.cycleMs)
+        return false
       if (this.available(account.name) < lacking) return false
     }
     return true

@@ -294,6 +294,9 @@ export class ReplicaLifecycle implements Replica {
   get leads(): boolean {
     return this.#applier.draws.leads
   }
+  get awaitsFirstAllowance(): boolean {
+    return this.#applier.awaitsFirstAllowance
+  }
   get isOnlyMember(): boolean {
     const { configuration } = this.state
     if (configuration === null || !this.leads || this.#log.membership.kind !== 'voters') return false

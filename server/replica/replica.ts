@@ -137,6 +137,11 @@ export interface Replica {
   readonly leaderPeer: PeerId | null
   /** Whether this member believes that it is the leader. Cheaper than `status`. */
   readonly leads: boolean
+  /**
+   * As the leader, this member has appended a quota's first allowance, and not applied it yet. A follower may already have
+   * acknowledged it, because on etcd it learns of the commit by itself.
+   */
+  readonly awaitsFirstAllowance: boolean
   /** No other member exists, or can join without this one. Its applied state then has every acknowledged write. */
   readonly isOnlyMember: boolean
   /**

@@ -1,7 +1,7 @@
 /** Searching a long history by type and principal, on real storage. */
 import { type HistoryEvent, historySeq, parseEventTypes } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import { AuthContext, type Intake, type PageQuery, readHistoryPage } from '#server/intake/index.js'
+import { AuthContext, ClientMemory, type Intake, type PageQuery, readHistoryPage } from '#server/intake/index.js'
 import t from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { bootstrapped, eventOf, openOn } from '../storage/support/fixtures.js'
@@ -23,7 +23,8 @@ for (let first = 1; first <= EVENTS; first += BATCH) {
 
 const replica = Object.defineProperty(new FakeReplica(), 'history', { get: () => store.history })
 replica.readEvents = (query) => store.readEvents(query)
-const intake = { replica, historyReads: 0, limits: { historyReadsMax: 1 } } as unknown as Intake
+const memory = new ClientMemory(2 ** 30)
+const intake = { replica, memory, historyReads: 0, limits: { historyReadsMax: 1 } } as unknown as Intake
 
 function read(type: string, query: Partial<PageQuery>) {
   const filters = { name: null, prefix: null, pools: true, types: parseEventTypes(type, 'type') }

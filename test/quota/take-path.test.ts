@@ -343,3 +343,10 @@ t.test('the tokens of a key are returned at once if a shared quota denies their 
     t.equal(await f.take(1_000, { at: there!, key }), 'took 1000')
   }
 })
+
+t.test('a follower does not deny a small take of a key on the retry time of a large one', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['10/s:40'] })
+  t.strictSame([await f.take(40), await f.take(40)], ['took 40', 'denied by '])
+  await f.cluster.advance(300)
+  t.equal(await f.take(2), 'took 2')
+})

@@ -34,6 +34,8 @@ export class KeyAccount implements TokenBalance {
   unused = 0
   waiting = 0
   exhaustedUntilMs = 0
+  /** The smallest take in the last request to the leader. */
+  asked = 0
   #wasShort = false
   /** The leader's last response was that this member has another version of the quota. */
   isOutdated = false
@@ -61,7 +63,11 @@ export class KeyAccount implements TokenBalance {
   }
 
   availableAtMs(tokens: number): number {
-    return tokens <= this.remaining ? 0 : this.exhaustedUntilMs
+    if (tokens <= this.remaining) return 0
+    if (tokens >= this.asked) return this.exhaustedUntilMs
+    // The leader's retry time was for a larger take.
+    const refillMs = (tokens - this.remaining - 1) / tokensPerMsOf(this.view.spec)
+    return Math.min(this.exhaustedUntilMs, this.#updatedMs + Math.max(this.quota.backoffMs, refillMs))
   }
 
   wasShortOf(tokens: number): boolean {

@@ -97,6 +97,7 @@ export class LeaderRequests {
   /** On the leader, moves tokens from the key's bucket into its account. */
   fetchLocally(account: KeyAccount, least: number, wanted: number, nowMs: number): void {
     const { unused: returned, quota, key, plan } = account
+    account.asked = 0
     account.unused = 0
     const request = { least, wanted, returned, plan }
     account.applyResult(this.#queues.take(quota.view, key, request, nowMs), 0, nowMs)
@@ -146,6 +147,7 @@ export class LeaderRequests {
       // This may add expired tokens to those that are returned.
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
       const { name: quota, key, unused: returned, plan } = account
+      if (least > 0) account.asked = least
       account.unused = 0
       this.#accounts.returning.delete(account)
       return {

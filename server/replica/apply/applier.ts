@@ -145,6 +145,10 @@ export class Applier implements LogListener {
     return this.#machine.current.format
   }
   /** Commands accepted and not yet answered. A queued acquire counts as answered once it has received QUEUED. */
+  get awaitsFirstAllowance(): boolean {
+    return this.appliedIndex < this.#proposer.firstAllowanceIndex
+  }
+
   get inFlight(): number {
     return this.#proposer.inFlight
   }

@@ -14,8 +14,10 @@ import {
   type Incarnation,
   type InternalCommand,
   incarnation,
+  OP,
   type PeerId,
   ProtocolError,
+  periodsOf,
   type Term,
   wallMs,
 } from '@leasehold/protocol'
@@ -105,6 +107,8 @@ export class Proposer {
   #lowTraffic = false
   /** Commands accepted and not yet answered. A queued acquire counts as answered once it has received QUEUED. */
   inFlight = 0
+  /** The last entry that this member appended in which a per-key quota gains its first allowance, or 0. */
+  firstAllowanceIndex = 0
 
   constructor(deps: ReplicaDeps, spaceGuard: SpaceGuard, hooks: ProposerHooks) {
     this.#hooks = hooks
@@ -393,7 +397,15 @@ export class Proposer {
     if (drafts.length === 0 && fallback !== null) add(member, UNREGISTERED, 0, [fallback])
     if (drafts.length === 0) return
     this.#internal.onAppended(nowMs)
-    this.#log.append(drafts)
+    const firstIndex = this.#log.append(drafts)
+    const last = drafts.findLastIndex(({ commands }) => commands.some(this.#addsFirstAllowance))
+    if (last >= 0) this.firstAllowanceIndex = firstIndex + last
+  }
+
+  readonly #addsFirstAllowance = (command: Command): boolean => {
+    if (command.op !== OP.quotaSet || periodsOf(command.spec).length === 0) return false
+    const before = this.#machine.current.quota(command.name)?.spec
+    return before?.perKey === true && periodsOf(before).length === 0
   }
 
   #forward(leader: PeerId): void {

@@ -113,6 +113,7 @@ export class FakeReplica implements Replica {
   appliedAtMs = 0
 
   readonly isOnlyMember = false
+  readonly awaitsFirstAllowance = false
   mayBeDeposed(): boolean {
     return false
   }
