@@ -88,21 +88,31 @@ export function useOf(op: Op): MemoryUse {
 }
 
 export class ClientMemory {
-  readonly bytesMax: number
+  readonly ownBytes: number
+  readonly #borrowableBytes: () => number
   #longLived = 0
   #inFlight = 0
   #reserve = 0
 
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax
+  /** `borrowableBytes` is the unused room of other budgets that clients may use for now. */
+  constructor(ownBytes: number, borrowableBytes = (): number => 0) {
+    this.ownBytes = ownBytes
+    this.#borrowableBytes = borrowableBytes
+  }
+
+  get bytesMax(): number {
+    return this.ownBytes + this.#borrowableBytes()
   }
 
   get bytes(): number {
     return this.#longLived + this.#inFlight + this.#reserve
   }
 
-  admits({ pool, share }: MemoryUse, bytes: number): boolean {
-    const { bytesMax } = this
+  admits(use: MemoryUse, bytes: number): boolean {
+    return this.#fits(use, bytes, this.ownBytes) || this.#fits(use, bytes, this.bytesMax)
+  }
+
+  #fits({ pool, share }: MemoryUse, bytes: number, bytesMax: number): boolean {
     if (pool === 'reserve') return this.#reserve + bytes <= share * bytesMax || this.bytes + bytes <= bytesMax
     const room = (1 - USE.renewal.share) * bytesMax - this.#longLived
     if (pool === 'inFlight') return this.#inFlight + bytes <= share * Math.max(room, ROOM_SHARE_MIN * bytesMax)

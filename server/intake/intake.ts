@@ -64,7 +64,7 @@ export class Intake {
     this.#random = options.random
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
     this.memory = options.memory ?? new ClientMemory(this.limits.clientBytesMax)
-    this.spareEntriesLeft = Math.floor((this.memory.bytesMax * this.limits.spareEntriesShare) / CLIENT_BYTES.spareEntry)
+    this.spareEntriesLeft = Math.floor((this.memory.ownBytes * this.limits.spareEntriesShare) / CLIENT_BYTES.spareEntry)
     this.requestLog = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
     this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits)

@@ -39,6 +39,8 @@ export const HEAP = {
   /** A smaller heap gets budgets that may not all fit at once. */
   smallestBytes: 96 * MIB,
   restBytesMin: 12 * MIB,
+  /** From this heap on, clients may borrow a share of the room of the state and the usage, up to a total. */
+  lending: { heapBytesMin: 512 * MIB, share: 0.75, clientBytesMax: 600 * MIB },
 } as const
 
 /** In bytes. */
@@ -80,6 +82,18 @@ export function heapBudgets(heapBytes: number): HeapBudgets {
     caches: partOf('caches'),
     sendBuffers,
   }
+}
+
+/**
+ * How much clients may borrow while the state and the usage are empty. Versions up to 0.4.0 limited clients only by their
+ * number, and recommended 512 MiB for thousands. What fitted there beside a small state must not be rejected now. The
+ * loan shrinks as the state grows, but no client is dropped for that, so it is an exception to the first invariant.
+ */
+export function lendableBytes(heapBytes: number): number {
+  const { heapBytesMin, share, clientBytesMax } = HEAP.lending
+  if (heapBytes < heapBytesMin) return 0
+  const budgets = heapBudgets(heapBytes)
+  return Math.max(0, Math.floor(Math.min(share * replicatedBytes(budgets), clientBytesMax - budgets.clients)))
 }
 
 /** Throws RangeError if the budgets do not fit the heap. */

@@ -39,7 +39,14 @@ import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
 import type { EtcdSettings } from './etcd-engine.js'
 import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
-import { connectionsOverMax, type HeapBudgets, heapBudgets, jwtCacheBytes, quotaCacheSizes } from './heap-budgets.js'
+import {
+  connectionsOverMax,
+  type HeapBudgets,
+  heapBudgets,
+  jwtCacheBytes,
+  lendableBytes,
+  quotaCacheSizes,
+} from './heap-budgets.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
@@ -127,7 +134,8 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 /** Opens each component and registers its cleanup. */
 async function openComponents(config: ServerConfig, onClose: OnClose): Promise<Omit<RunningServer, 'close'>> {
   const { memberId, telemetry, fatal, auditAgeMs, auditBytes, holdFormat } = config
-  const budgets = heapBudgets(oldGenerationBytes())
+  const heapBytes = oldGenerationBytes()
+  const budgets = heapBudgets(heapBytes)
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { port, sockets, gateway, limits } = await loadPorts(config, budgets, onClose)
   const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, jwtCacheBytes(budgets), telemetry, onClose)
@@ -189,6 +197,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     quotaKeysMax: config.quotaKeysMax,
     quotaMemory: { takeBytesMax: budgets.takes, caches: quotaCacheSizes(budgets) },
     intakeLimits: { clientBytesMax: budgets.clients },
+    lendableBytes: lendableBytes(heapBytes),
     ...shared,
   })
   onClose(() => services.close())

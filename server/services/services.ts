@@ -21,6 +21,8 @@ export interface ServicesSettings {
   readonly quotaKeysMax?: number | undefined
   /** The quota service's part of the heap. */
   readonly quotaMemory?: Pick<QuotasOptions, 'takeBytesMax' | 'caches'> | undefined
+  /** Clients may use this much beyond their own budget, less the size of the state and the usage. */
+  readonly lendableBytes?: number | undefined
   /** Overrides. A server sets only `clientBytesMax`. */
   readonly intakeLimits?: Partial<IntakeLimits> | undefined
   readonly publishLimits?: Partial<PublishLimits> | undefined
@@ -49,7 +51,11 @@ export class Services {
     const { replica, clock, random, telemetry, disk, quotaKeysMax, intakeLimits = {}, publishLimits = {} } = options
     const shared = { replica, clock, random, telemetry }
     this.#options = options
-    const memory = new ClientMemory(intakeLimits.clientBytesMax ?? INTAKE_LIMITS.clientBytesMax)
+    const { lendableBytes = 0 } = options
+    const memory = new ClientMemory(
+      intakeLimits.clientBytesMax ?? INTAKE_LIMITS.clientBytesMax,
+      () => lendableBytes && Math.max(0, lendableBytes - replica.state.stateBytes - replica.state.usageSize.bytes),
+    )
     this.quotas = createQuotas({
       ...shared,
       ...options.quotaMemory,

@@ -246,3 +246,12 @@ t.test('a client that does not read its responses is disconnected at the budget 
   await until(() => telemetry.connectionRejections.length > 0)
   t.equal(telemetry.connectionRejections[0], 'slow')
 })
+
+t.test('clients borrow the room that the state leaves, until it grows', async (t) => {
+  const { memory, call, fillUpTo } = await start(t, { lendableBytes: 262_144 })
+  fillUpTo(USE.watch)
+  t.ok(memory.admits(USE.watch, 65_536))
+  for (let at = 0; at < 200; at++)
+    await call('PUT', `/v1/leases/l${at}`, { holder: 'h', ttlMs: HOUR_MS, meta: 'm'.repeat(1_000) })
+  t.strictSame([memory.bytesMax, memory.admits(USE.watch, 65_536)], [BUDGET, false])
+})

@@ -2,7 +2,13 @@
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
-import { assertHeapBudgets, connectionsOverMax, heapBudgets, quotaCacheSizes } from '#server/member/heap-budgets.js'
+import {
+  assertHeapBudgets,
+  connectionsOverMax,
+  heapBudgets,
+  lendableBytes,
+  quotaCacheSizes,
+} from '#server/member/heap-budgets.js'
 import { PUBLISH_LIMITS } from '#server/publish/limits.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
@@ -56,3 +62,12 @@ t.test('from 512 MiB on, each documented maximum fits', async (t) => {
     t.ok(budgets.sendBuffers >= SESSION_LIMITS.outBytesMax)
   }
 })
+
+t.test(
+  'with 512 MiB, the maximum of sessions over TLS fits beside a small state, and a small heap lends nothing',
+  async (t) => {
+    const memory = new ClientMemory(heapBudgets(512 * MIB).clients, () => lendableBytes(512 * MIB) - 50 * MIB)
+    t.ok(memory.admits(USE.connection, SESSION_LIMITS.sessionsMax * (B.connection + B.tls + B.session + 128)))
+    t.strictSame([lendableBytes(96 * MIB), lendableBytes(511 * MIB), lendableBytes(4_096 * MIB)], [0, 0, 0])
+  },
+)
