@@ -93,6 +93,10 @@ t.test('a search of the queues ends although new ones keep opening', async (t) =
   const query = { ...QUERY, prefixes: [''], includes: () => true, waiting: true, order: 'waiters' } as const
   const scan = d.machine.searchLeases(query, 1)
   let slices = 0
-  while (!scan.next().done && slices < 100) open(`n${slices++}`)
+  while (!scan.next().done && slices < 100) {
+    open(`n${slices++}`)
+    // Another search moves the new queues into the map that this one reads.
+    d.machine.searchLeases(query, 1).next()
+  }
   t.equal(slices, 3)
 })

@@ -62,7 +62,7 @@ export function takeRoutes(app: App, context: Context): void {
       const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
       if (peek && waitMs) throw new ProtocolError('INVALID_ARGUMENT', 'waitMs and peek cannot be combined')
       const wait = waitMs !== undefined && !peek && { waitMs, ...placeOf(request) }
-      const fields = { mode: takeMode(upTo, peek), items: [item], retriesWithinMs: retriesWithin(request), ...wait }
+      const fields = { mode: takeMode(upTo, peek), items: [item], ...retriesWithin(request), ...wait }
       return take(context, request, reply, fields, item.quota)
     },
   )
@@ -92,9 +92,10 @@ export function takeRoutes(app: App, context: Context): void {
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
-function retriesWithin({ headers }: FastifyRequest): number {
+function retriesWithin({ headers }: FastifyRequest): { retriesWithinMs: number } | null {
   const header = headers['leasehold-retries-within-ms']
-  return header === undefined ? 0 : parseInteger(header, 'Leasehold-Retries-Within-Ms', 0, Number.MAX_SAFE_INTEGER)
+  if (header === undefined) return null
+  return { retriesWithinMs: parseInteger(header, 'Leasehold-Retries-Within-Ms', 0, Number.MAX_SAFE_INTEGER) }
 }
 
 /** A waiting take's place in its queue, and in its client's. Throws ProtocolError INVALID_ARGUMENT. */

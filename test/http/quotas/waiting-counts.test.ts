@@ -257,7 +257,7 @@ async function poll(quota: string, fields: object, headers: object): Promise<num
 
 /** The quota's waiting takes and its denials. */
 async function totalsOf(quota: string): Promise<[number, number]> {
-  const { quotas } = await get(`?order=denied&prefix=${quota}`)
+  const { quotas } = await get(`?order=throttled&prefix=${quota}`)
   return [quotas[0]?.waiting?.takes ?? 0, quotas[0]?.takes?.denied ?? 0]
 }
 
