@@ -26,7 +26,7 @@ export const HEAP = {
   collectorShare: 1 / 6,
   /** A heap whose rest would be smaller than `restBytesWanted` leaves only this much free. */
   collectorMin: { bytes: 16 * MIB, share: 0.025 },
-  /** With this rest, each maximum in the manual can be reached. */
+  /** Below this size, the rest grows at the expense of `collectorShare`. */
   restBytesWanted: 232 * MIB,
   /** The state gets `stateShare` of the heap beyond this. */
   stateReservedBytes: 48 * MIB,
