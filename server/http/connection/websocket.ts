@@ -86,7 +86,7 @@ function attach(context: Context, socket: WebSocket, request: FastifyRequest, pi
   const caller = callerOf(context, request)
   socket.binaryType = 'nodebuffer'
   const handle = context.sessions.accept(
-    toSessionSocket(socket, request.raw.socket, () => handle?.drained()),
+    new SessionSocket(socket, request.raw.socket, () => handle?.drained()),
     (credential, name) => context.authenticator.identify(caller, credential, name),
     negotiateRevision(request.headers[REVISION_HEADER]),
   )
@@ -102,34 +102,55 @@ function attach(context: Context, socket: WebSocket, request: FastifyRequest, pi
   })
 }
 
-/** `stream` is the connection under `socket`. Without compression `ws` queues nothing, so both may write to it. */
-function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => void): Socket {
-  let messages = 0
-  const written = (): void => {
-    messages--
-    drained()
+/** A class, because V8 gives each object literal with getters a shape of its own, and then cannot optimize their use. */
+class SessionSocket implements Socket {
+  readonly #socket: WebSocket
+  readonly #stream: Writable
+  readonly #written: () => void
+  bufferedMessages = 0
+
+  /** `stream` is the connection under `socket`. Without compression `ws` queues nothing, so both may write to it. */
+  constructor(socket: WebSocket, stream: Writable, drained: () => void) {
+    this.#socket = socket
+    this.#stream = stream
+    this.#written = () => {
+      this.bufferedMessages--
+      drained()
+    }
   }
-  return {
-    send: (bytes, onSent) => {
-      const done = (error?: Error | null): void => {
-        if (!error) onSent?.()
-        written()
-      }
-      const callback = onSent === undefined ? written : done
-      messages++
-      if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
-        stream.write(smallMessage(bytes, stream.writableLength > 0), callback)
-      else socket.send(bytes, { binary: true, compress: false }, callback)
-    },
-    close: (code, reason) => socket.close(code, reason.slice(0, 120)),
-    drop: () => socket.terminate(),
-    get bufferedBytes() {
-      return socket.bufferedAmount
-    },
-    get bufferedMessages() {
-      return messages
-    },
-    pause: () => socket.pause(),
-    resume: () => socket.resume(),
+
+  get bufferedBytes(): number {
+    return this.#socket.bufferedAmount
+  }
+
+  send(bytes: Uint8Array, onSent?: () => void): void {
+    const socket = this.#socket
+    const callback =
+      onSent === undefined
+        ? this.#written
+        : (error?: Error | null): void => {
+            if (!error) onSent()
+            this.#written()
+          }
+    this.bufferedMessages++
+    if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
+      this.#stream.write(smallMessage(bytes, this.#stream.writableLength > 0), callback)
+    else socket.send(bytes, { binary: true, compress: false }, callback)
+  }
+
+  close(code: number, reason: string): void {
+    this.#socket.close(code, reason.slice(0, 120))
+  }
+
+  drop(): void {
+    this.#socket.terminate()
+  }
+
+  pause(): void {
+    this.#socket.pause()
+  }
+
+  resume(): void {
+    this.#socket.resume()
   }
 }
