@@ -42,7 +42,7 @@ export class Outcomes {
    */
   undecided(response: ServerResponse, { quota, whenUnavailable }: Rule): boolean {
     const { replica, telemetry, requestLog } = this.#intake
-    const spec = replica.state.quota(quota)?.spec
+    const spec = replica.state.quotaSpec(quota)
     if (spec === undefined || (!spec.shadow && (whenUnavailable ?? spec.whenUnavailable) === 'deny')) {
       this.fail(response, 'NO_QUORUM', `cannot check ${quota} in time`)
       return false

@@ -35,7 +35,7 @@ export function authorizeCommand(auth: AuthContext, command: ClientCommand, stat
   // During a rolling upgrade the state machine does not check this yet.
   if (state.format >= RIGHTS_FORMAT) return
   const after = command.op === OP.quotaSet ? command.spec : null
-  const missing = missingQuotaRight(auth.rights, (name) => state.quota(name)?.spec, command.name, after)
+  const missing = missingQuotaRight(auth.rights, (name) => state.quotaSpec(name), command.name, after)
   if (missing !== null) throw new ProtocolError('FORBIDDEN', `${auth.principal} ${missing}`)
 }
 
@@ -64,7 +64,7 @@ export function redact(
     if (decision.reply.limits === undefined) return decision
     // They are those of the first item.
     const { quota, key } = items[0]!
-    const mapped = replica.state.quota(quota)?.spec.keys.find((pair) => pair[0] === key)?.[1]
+    const mapped = replica.state.quotaSpec(quota)?.keys.find((pair) => pair[0] === key)?.[1]
     if (mapped === undefined || auth.may('quota:read', mapped)) return decision
     return { ...decision, reply: { ...decision.reply, limits: undefined } }
   }

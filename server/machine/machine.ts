@@ -23,6 +23,7 @@ import {
   type PoolHealth,
   type PoolMap,
   type PoolView,
+  type QuotaSpec,
   type QuotaView,
   type Reply,
   type ShardView,
@@ -146,7 +147,8 @@ export class Machine {
     this.#rawState.buildIndexes()
   }
 
-  get #state(): State {
+  /** Not a getter, because V8 does not optimize private getters, and every request comes through here. */
+  #state(): State {
     this.buildIndexes()
     return this.#rawState
   }
@@ -156,7 +158,7 @@ export class Machine {
    * format that this version does not support.
    */
   apply(entry: Entry): ApplyResult {
-    const state = this.#state
+    const state = this.#state()
     const previousTerm = state.meta.row.term
     state.time.advance(entry)
     state.member = entry.member
@@ -188,41 +190,41 @@ export class Machine {
   }
 
   get timeMs(): ClusterMs {
-    return this.#state.time.nowMs
+    return this.#state().time.nowMs
   }
   get watermarkMs(): ClusterMs {
-    return this.#state.time.watermarkMs
+    return this.#state().time.watermarkMs
   }
 
   get offerExtensionMs(): number {
-    return this.#state.meta.row.offerExtensionMs
+    return this.#state().meta.row.offerExtensionMs
   }
 
   /** The active format. Nothing that needs a newer one may be written. */
   get format(): number {
-    return this.#state.meta.row.format
+    return this.#state().meta.row.format
   }
 
   /** Null while the active format cannot record backups. */
   get backup(): BackupView | null {
-    const { backupSinceMs, backupTakenMs } = this.#state.meta.row
+    const { backupSinceMs, backupTakenMs } = this.#state().meta.row
     return backupSinceMs === 0 ? null : { sinceMs: backupSinceMs, takenAtMs: backupTakenMs || null }
   }
 
   /** Null until an election has been recorded. */
   get election(): ElectionView | null {
-    const { term, electedMs } = this.#state.meta.row
+    const { term, electedMs } = this.#state().meta.row
     return electedMs === 0 ? null : { term, atMs: electedMs }
   }
 
   /** The newest elections and membership changes, oldest first. */
   get clusterEvents(): readonly ClusterEvent[] {
-    return this.#state.clusterEvents.all()
+    return this.#state().clusterEvents.all()
   }
 
   /** The last applied entry and the last fencing token issued. Used to resume from a recovered state. */
   get position(): { readonly index: LogIndex; readonly term: Term; readonly token: FencingToken } {
-    const { index, term, token } = this.#state.meta.row
+    const { index, term, token } = this.#state().meta.row
     return { index: index as LogIndex, term: term as Term, token: token as FencingToken }
   }
 
@@ -232,21 +234,21 @@ export class Machine {
    * and the next entry sweeps them.
    */
   get hasTimers(): boolean {
-    return this.#state.leases.table.size > 0 || this.#state.quotas.hasTimers || this.#state.pools.hasTimers
+    return this.#state().leases.table.size > 0 || this.#state().quotas.hasTimers || this.#state().pools.hasTimers
   }
 
   /** The Raft configuration, or null until the first one is applied. */
   get configuration(): Configuration | null {
-    return this.#state.configuration.current
+    return this.#state().configuration.current
   }
   /** Every registered member that has not been removed, sorted by id. */
   get members(): readonly MemberView[] {
-    return this.#state.members.views()
+    return this.#state().members.views()
   }
 
   /** API keys and roles. */
   get access(): AccessView {
-    return this.#state.access
+    return this.#state().access
   }
 
   /** The stored keys of JWT issuers. */
@@ -256,103 +258,109 @@ export class Machine {
 
   /** Includes at most `holdersMax` holders. Returns null if the lease is free. */
   lease(name: string, holdersMax: number = LIMITS.holdersPerReadMax): LeaseView | null {
-    return leaseView(this.#state, name, holdersMax)
+    return leaseView(this.#state(), name, holdersMax)
   }
 
   /** Describes only the holder with this token. Returns null if the lease has no such holder. */
   leaseByToken(name: string, token: number): LeaseView | null {
-    return leaseViewByToken(this.#state, name, token)
+    return leaseViewByToken(this.#state(), name, token)
   }
 
   /** The first `limit` waiters of the lease, in the order of service, and the length of its queue. */
   waiters(name: string, limit: number): { waiters: readonly WaiterView[]; count: number } {
-    return waiterViews(this.#state, name, limit)
+    return waiterViews(this.#state(), name, limit)
   }
 
   /** The member that a waiter is connected to. Null if it is disconnected or has left the queue. */
   memberOfWaiter(id: number): string | null {
-    const waiter = this.#state.waiters.get(id)
+    const waiter = this.#state().waiters.get(id)
     return waiter === undefined || waiter.lostMs >= 0 ? null : waiter.member
   }
 
   /** Every holder of the lease, oldest first, including offers and lock-delays. */
   holders(name: string): readonly HolderView[] {
-    return holderViews(this.#state, name, Number.POSITIVE_INFINITY).holders
+    return holderViews(this.#state(), name, Number.POSITIVE_INFINITY).holders
   }
 
   /** Lists leases by name. `next` is the cursor for the following page, or null on the last one. */
   list(query: PageQuery): { leases: readonly LeaseView[]; next: string | null } {
-    return listLeases(this.#state, query)
+    return listLeases(this.#state(), query)
   }
 
   /** Searches leases, and pauses after each slice of rows. Entries may be applied during a pause. */
   searchLeases(query: LeaseSearch, sliceRows: number): Generator<void, SearchResult> {
-    return searchLeases(this.#state, query, sliceRows)
+    return searchLeases(this.#state(), query, sliceRows)
   }
 
   /** Unix time in seconds at which the holder with this token was granted or offered its lease, or 0 if unknown. */
   heldSinceS(token: number): number {
-    return this.#state.leases.byToken(token)?.sinceS ?? 0
+    return this.#state().leases.byToken(token)?.sinceS ?? 0
   }
 
   /** Unix time in seconds at which the lease's longest wait began, or 0 if it has no waiters or that is unknown. */
   waitingSinceS(name: string): number {
-    return this.#state.waiters.longestWaiting(name)?.sinceS ?? 0
+    return this.#state().waiters.longestWaiting(name)?.sinceS ?? 0
   }
 
   quota(name: string): QuotaView | null {
-    const quota = this.#state.quotas.get(name)
-    return quota === null ? null : this.#state.quotas.view(quota)
+    const { quotas } = this.#state()
+    const quota = quotas.get(name)
+    return quota === null ? null : quotas.view(quota)
+  }
+
+  /** Cheaper than `quota`, which also computes the available tokens and the pause. */
+  quotaSpec(name: string): QuotaSpec | undefined {
+    return this.#state().quotas.get(name)?.spec
   }
 
   /** The key's plan override in this quota, or null. */
   keyPlan(quota: string, key: string): string | null {
-    return this.#state.keyPlans.get(quota, key)
+    return this.#state().keyPlans.get(quota, key)
   }
 
   /** The number of keys that are assigned to this plan of the quota. */
   assignedKeys(quota: string, plan: string): number {
-    return this.#state.keyPlans.count(quota, plan)
+    return this.#state().keyPlans.count(quota, plan)
   }
 
   /** The day on which the key's months start, or null if it has no anchor. */
   keyAnchor(quota: string, key: string): number | null {
-    return this.#state.anchors.get(quota, key)
+    return this.#state().anchors.get(quota, key)
   }
 
   /** The key's usage in each of the item's windows. The quota must exist. */
   usageOf(item: UsageItem): readonly WindowUsage[] {
-    return usageOf(this.#state, item)
+    return usageOf(this.#state(), item)
   }
 
   /** Whether the key has a counter for any window. */
   hasUsage(quota: string, key: string): boolean {
-    return this.#state.usage.table.get(quota, key) !== undefined
+    return this.#state().usage.table.get(quota, key) !== undefined
   }
 
   /** Lists a quota's usage by key, also in periods that it no longer counts. */
   listUsage(quota: string, query: UsagePageQuery): UsagePage {
-    return this.#state.usage.list(quota, query)
+    return this.#state().usage.list(quota, query)
   }
 
   /** The IDs of the windows that `listUsage` reads. */
   listedWindows(quota: string, query: Pick<UsagePageQuery, 'window' | 'per' | 'atMs'>): readonly number[] {
-    return this.#state.usage.listedWindows(quota, query)
+    return this.#state().usage.listedWindows(quota, query)
   }
 
   /** Null if the quota has no windows from which the date follows. */
   dateFloor(quota: string): DateFloor | null {
-    return this.#state.usage.floorOf(quota)
+    return this.#state().usage.floorOf(quota)
   }
 
   /** Whether a take with this fingerprint is known to have been charged. */
   wasTaken(fingerprint: Fingerprint): boolean {
-    return (this.#state.recentTakes.find(fingerprint)?.outcome ?? 0) > 0
+    return (this.#state().recentTakes.find(fingerprint)?.outcome ?? 0) > 0
   }
 
   /** The number of keys that have usage, and its estimated heap size. That is not part of `stateBytes`. */
   get usageSize(): { readonly keys: number; readonly bytes: number } {
-    const { table, windows } = this.#state.usage
+    const { table, windows } = this.#state().usage
     return { keys: table.size, bytes: table.bytes + windows.bytes }
   }
 
@@ -363,22 +371,22 @@ export class Machine {
 
   /** The time until neither the quota nor an ancestor is paused. */
   pausedMs(quota: string): number {
-    return this.#state.quotas.pausedMs(quota)
+    return this.#state().quotas.pausedMs(quota)
   }
 
   /** This member's estimate of the tokens spent per second from a shared quota. It is not replicated state. */
   spentPerS(quota: string): number {
-    return this.#state.quotas.spentPerS(quota)
+    return this.#state().quotas.spentPerS(quota)
   }
 
   /** The time until the key's block ends, or 0 if it has none. */
   blockedMs(quota: string, key: string): number {
-    return this.#state.quotas.suspensions.remainingMs(quota, key)
+    return this.#state().quotas.suspensions.remainingMs(quota, key)
   }
 
   /** Lists a quota's blocks by key. `next` is the cursor for the following page, or null on the last one. */
   listBlocks(quota: string, query: Omit<PageQuery, 'prefix'>): { blocks: readonly BlockView[]; next: string | null } {
-    return this.#state.quotas.suspensions.listBlocks(quota, query.after, query.limit)
+    return this.#state().quotas.suspensions.listBlocks(quota, query.after, query.limit)
   }
 
   /**
@@ -386,115 +394,119 @@ export class Machine {
    * quota.
    */
   flowsOf(name: string): readonly Flow[] {
-    const quota = this.#state.quotas.get(name)
-    return quota === null ? [] : this.#state.quotas.flows(quota)
+    const quota = this.#state().quotas.get(name)
+    return quota === null ? [] : this.#state().quotas.flows(quota)
   }
 
   /** Lists quotas by name. `next` is the cursor for the following page, or null on the last one. */
   listQuotas(query: PageQuery): { quotas: readonly QuotaView[]; next: string | null } {
-    const { rows, next } = listPage(this.#state.quotas, query)
+    const { rows, next } = listPage(this.#state().quotas, query)
     return { quotas: rows, next }
   }
 
   /** The unexpired allotments of the member's current incarnation. */
   allotmentsOf(member: string): readonly AllotmentView[] {
-    return this.#state.quotas.allotmentsOf(member)
+    return this.#state().quotas.allotmentsOf(member)
   }
 
   /** The seq of the last executed draw of the member's current incarnation, or 0. */
   lastDrawOf(member: string): number {
-    return this.#state.quotas.lastDrawOf(member)
+    return this.#state().quotas.lastDrawOf(member)
   }
 
   pool(name: string): PoolView | null {
-    const pool = this.#state.pools.get(name)
-    return pool === null ? null : this.#state.pools.view(pool)
+    const pool = this.#state().pools.get(name)
+    return pool === null ? null : this.#state().pools.view(pool)
   }
 
   /** Lists pools by name. `next` is the cursor for the following page, or null on the last one. */
   listPools(query: PageQuery): { pools: readonly PoolView[]; next: string | null } {
-    const { rows, next } = listPage(this.#state.pools, query)
+    const { rows, next } = listPage(this.#state().pools, query)
     return { pools: rows, next }
   }
 
   /** Everything needed to compute the pool's shards, or null if there is no such pool. */
   poolMap(name: string): PoolMap | null {
-    const pool = this.#state.pools.get(name)
-    return pool === null ? null : this.#state.pools.map(pool)
+    const pool = this.#state().pools.get(name)
+    return pool === null ? null : this.#state().pools.map(pool)
   }
 
   /** Null if there is no such pool. */
   poolHealth(name: string): PoolHealth | null {
-    const pool = this.#state.pools.get(name)
-    return pool === null ? null : healthOf(this.#state, pool)
+    const pool = this.#state().pools.get(name)
+    return pool === null ? null : healthOf(this.#state(), pool)
   }
 
   /** The pool's workers, including waiting ones, sorted by id. Empty if there is no such pool. */
   poolWorkers(name: string): readonly WorkerView[] {
-    return this.#state.pools.get(name)?.workers.map((worker) => workerView(this.#state, worker)) ?? []
+    return (
+      this.#state()
+        .pools.get(name)
+        ?.workers.map((worker) => workerView(this.#state(), worker)) ?? []
+    )
   }
 
   /** Returns null if the pool has neither a worker nor a tombstone with this id. */
   poolWorker(name: string, id: string): WorkerView | null {
-    const worker = this.#state.pools.worker(name, id)
-    return worker === null ? null : workerView(this.#state, worker)
+    const worker = this.#state().pools.worker(name, id)
+    return worker === null ? null : workerView(this.#state(), worker)
   }
 
   /**
    * Lists an isolated pool's shards by tenant. `next` is the cursor for the following page, or null on the last one.
    */
   listShards(name: string, query: Omit<PageQuery, 'prefix'>): { shards: readonly TenantShard[]; next: string | null } {
-    const pool = this.#state.pools.get(name)
-    return pool === null ? { shards: [], next: null } : listShards(this.#state, pool, query)
+    const pool = this.#state().pools.get(name)
+    return pool === null ? { shards: [], next: null } : listShards(this.#state(), pool, query)
   }
 
   /** The tenant's stored shard size in a stateless pool, or null if it has none. */
   storedShardSize(name: string, tenant: string): number | null {
-    return this.#state.pools.get(name)?.sizes.get(tenant)?.size || null
+    return this.#state().pools.get(name)?.sizes.get(tenant)?.size || null
   }
 
   /** The tenant's shard in an isolated pool, or null if it has none. */
   shard(name: string, tenant: string): ShardView | null {
-    const pool = this.#state.pools.get(name)
-    const assignment = this.#state.pools.shards.get(name, tenant)
+    const pool = this.#state().pools.get(name)
+    const assignment = this.#state().pools.shards.get(name, tenant)
     return pool === null || assignment === null ? null : shardViewer(pool)(assignment)
   }
 
   /** The number of grants and offers, including expired ones that have not been swept. */
   get leaseCount(): number {
-    return this.#state.leases.liveCount
+    return this.#state().leases.liveCount
   }
   get waiterCount(): number {
-    return this.#state.waiters.table.size
+    return this.#state().waiters.table.size
   }
   /** The estimated heap size of the whole state (heap-bytes.ts). */
   get stateBytes(): number {
-    let bytes = this.#state.pools.shards.indexBytes + this.#state.leases.indexBytes
+    let bytes = this.#state().pools.shards.indexBytes + this.#state().leases.indexBytes
     for (const table of this.#sizedTables) bytes += table.bytes
     return bytes
   }
   /** The size of the table of lease tombstones. */
   get tombstonesSize(): { readonly rows: number; readonly bytes: number } {
-    const { size, bytes } = this.#state.tombstones.table
+    const { size, bytes } = this.#state().tombstones.table
     return { rows: size, bytes }
   }
   /** The number of idempotency records and ack marks. */
   get recordCount(): number {
-    return this.#state.records.size + this.#state.scopes.size
+    return this.#state().records.size + this.#state().scopes.size
   }
   /** Their estimated heap size, which is part of `stateBytes`. */
   get recordBytes(): number {
-    return this.#state.records.bytes + this.#state.scopes.bytes
+    return this.#state().records.bytes + this.#state().scopes.bytes
   }
   /** What is stored for a request token: its record, only its session's ack mark, or nothing. */
   idempotencyState(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
-    const found = this.#state.scopes.find(principal, scope)
+    const found = this.#state().scopes.find(principal, scope)
     if (found?.records.current.has(key)) return 'request'
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
   /** The retained range of history events. It is empty if first > last. */
   get historyRange(): { readonly first: HistorySeq; readonly last: HistorySeq } {
-    const meta = this.#state.meta.row
+    const meta = this.#state().meta.row
     return { first: historySeq(meta.historyFirst), last: historySeq(meta.historyLast) }
   }
 }

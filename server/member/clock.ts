@@ -1,4 +1,5 @@
 /** The `Clock` port, backed by the process's real clocks and timers. */
+import { performance } from 'node:perf_hooks'
 import type { Clock } from '../ports/index.js'
 import { CoalescedTimers } from './coalesced-timers.js'
 

@@ -33,7 +33,7 @@ export class QuotaValidator {
 
   /** Validates a client's draw. Per-key quotas cannot be drawn from. */
   validateDraw(quota: string, cost: number): Rejection | null {
-    if (this.#replica.state.quota(quota)?.spec.perKey !== true) return this.validate([{ quota, cost, key: null }])
+    if (this.#replica.state.quotaSpec(quota)?.perKey !== true) return this.validate([{ quota, cost, key: null }])
     return invalid(`${quota} is a per-key quota, so its tokens cannot be prefetched: use admit(name, key)`)
   }
 

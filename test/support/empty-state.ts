@@ -39,6 +39,7 @@ export class EmptyState implements AppliedState {
   leaseByToken: AppliedState['leaseByToken'] = () => null
   list: AppliedState['list'] = () => ({ leases: [], next: null })
   quota: AppliedState['quota'] = () => null
+  quotaSpec: AppliedState['quotaSpec'] = (name) => this.quota(name)?.spec
   keyPlan: AppliedState['keyPlan'] = () => null
   assignedKeys: AppliedState['assignedKeys'] = () => 0
   hasSuspensions = false

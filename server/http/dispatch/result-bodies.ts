@@ -62,7 +62,7 @@ const BUILDERS: { readonly [Op in ResultOp]: Builder<Op> } = {
     matched: OPERATIONS.cancelWait.reply.decode(fields).matched === true,
   }),
   [OP.quotaSet]: (fields, { name, spec }, { replica }) =>
-    setBody(fields, name, specBody(withKeptAllowances(spec, replica.state.quota(name)?.spec))),
+    setBody(fields, name, specBody(withKeptAllowances(spec, replica.state.quotaSpec(name)))),
   [OP.quotaDelete]: (fields) => ({ deleted: true, ...CHANGED.decode(fields) }),
   [OP.keyPlanSet]: (fields, { key, plan }) => ({ key, plan, replayed: CHANGED.decode(fields).replayed }),
   [OP.keyAnchorSet]: (fields, { key, anchor }) => ({ key, anchor, replayed: CHANGED.decode(fields).replayed }),

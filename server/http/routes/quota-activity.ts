@@ -56,7 +56,7 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       // A key that the sketch lacks requests no more than the error.
       const errorPerS = top.keys[0]?.errorPerS ?? 0
       const { state } = context.replica
-      const spec = state.quota(name)?.spec
+      const spec = state.quotaSpec(name)
       const deniedPlanOf = (key: string) => {
         const plan = deniedPlans.get(key)
         // The plan may have been removed since, and no plan limits a key that is mapped to another quota.

@@ -88,7 +88,7 @@ export class QuotaActivity {
     if (key === null) return
     const sketch = isShadow ? this.#shadowDeniedKeys : this.#deniedKeys
     if (this.#denial.atMs !== nowMs || this.#denial.plan !== plan) this.#denial = { atMs: nowMs, plan }
-    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period, takes, this.#denial)
+    sketch.add(counts.id, key, this.#hash.ofKey(counts.hash, key), this.#period(), takes, this.#denial)
   }
 
   /** Counts the takes that a client has decided by itself, from prefetched tokens. */
@@ -135,21 +135,21 @@ export class QuotaActivity {
     }
   }
 
-  get #period(): number {
+  #period(): number {
     return Math.floor(this.#step / L.activityStepsPerPeriod)
   }
 
   /** Counts start with a whole period, so that those of a quota and of its keys cover the same time. */
   get #firstStep(): number {
-    return (this.#period - L.activityPeriods + 1) * L.activityStepsPerPeriod
+    return (this.#period() - L.activityPeriods + 1) * L.activityStepsPerPeriod
   }
 
   #advance(nowMs: number): void {
     if (nowMs < this.#stepEndMs) return
-    const period = this.#period
+    const period = this.#period()
     this.#step = Math.floor(nowMs / L.activityStepMs)
     this.#stepEndMs = (this.#step + 1) * L.activityStepMs
-    if (this.#period === period) return
+    if (this.#period() === period) return
     for (const [name, { lastStep }] of this.#quotas) if (lastStep <= this.#step - STEPS_KEPT) this.#quotas.delete(name)
   }
 
@@ -211,8 +211,8 @@ export class QuotaActivity {
     bytesMax: number,
   ): Pick<ActivityReport, 'keys' | 'keyError'> {
     const id = this.#find(quota)?.id ?? ''
-    const denied = this.#deniedKeys.read(id, this.#period)
-    const shadow = this.#shadowDeniedKeys.read(id, this.#period)
+    const denied = this.#deniedKeys.read(id, this.#period())
+    const shadow = this.#shadowDeniedKeys.read(id, this.#period())
     const names = only === null ? new Set([...denied.counts.keys(), ...shadow.counts.keys()]) : [only]
     const rows = [...names].map((key): KeyRow => {
       const row: CountRow = [key, 0, denied.counts.get(key) ?? 0, shadow.counts.get(key) ?? 0]

@@ -67,8 +67,8 @@ export class UsageLog implements Recipient {
 
   /** Whether usage is counted for the item's key. */
   readonly counts = (item: TakeItem): boolean => {
-    const view = item.key === null ? null : this.#replica.state.quota(item.quota)
-    return view !== null && periodsOf(view.spec).length > 0 && resolveKeyOverride(this.#replica, item).key !== null
+    const spec = item.key === null ? undefined : this.#replica.state.quotaSpec(item.quota)
+    return spec !== undefined && periodsOf(spec).length > 0 && resolveKeyOverride(this.#replica, item).key !== null
   }
 
   /**

@@ -116,7 +116,7 @@ export class AdjustmentForwarder {
   }
 
   #hasBuckets({ quota }: KeyChange): boolean {
-    return this.#replica.state.quota(quota)?.spec.perKey === true
+    return this.#replica.state.quotaSpec(quota)?.perKey === true
   }
 
   #execute(change: KeyChange, nowMs: number): AdjustmentResult {

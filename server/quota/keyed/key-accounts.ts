@@ -84,7 +84,7 @@ export class KeyAccounts {
 
   /** Drops idle accounts and the state of quotas that are no longer per-key quotas, and returns unused tokens. */
   sweep(nowMs: number): void {
-    const isKeyed = (name: string) => this.#replica.state.quota(name)?.spec.perKey === true
+    const isKeyed = (name: string) => this.#replica.state.quotaSpec(name)?.perKey === true
     for (const [name, { accounts }] of this.#quotas) {
       if (isKeyed(name)) continue
       for (const account of accounts.values()) if (account.waiting === 0) this.#remove(account)

@@ -29,7 +29,7 @@ export function withPlan(view: QuotaView, name: string | undefined): QuotaView {
 export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
   if (item.key === null) return item
   const { state } = replica
-  const spec = state.quota(item.quota)?.spec
+  const spec = state.quotaSpec(item.quota)
   const quota = spec === undefined || spec.keys.length === 0 ? undefined : mappedKeys(spec).get(item.key)
   if (quota !== undefined) return { quota, cost: item.cost, key: null }
   const plan = state.keyPlan(item.quota, item.key)

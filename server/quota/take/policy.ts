@@ -32,5 +32,5 @@ export function failsOpen(replica: Replica, items: readonly TakeItem[]): boolean
 }
 
 function specOf(replica: Replica, item: TakeItem): QuotaSpec | undefined {
-  return replica.state.quota(resolveKeyOverride(replica, item).quota)?.spec
+  return replica.state.quotaSpec(resolveKeyOverride(replica, item).quota)
 }

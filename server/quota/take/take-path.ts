@@ -551,7 +551,7 @@ export class TakePath {
   }
 
   #isShadow({ quota }: TakeItem): boolean {
-    return this.#deps.replica.state.quota(quota)?.spec.shadow === true
+    return this.#deps.replica.state.quotaSpec(quota)?.shadow === true
   }
 }
 

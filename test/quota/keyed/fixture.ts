@@ -90,9 +90,21 @@ class FakeReplica implements Peering, Drawing {
       return [{ tokens: view.available, perMs: tokensPerMsOf(view.spec) }, ...above]
     }
     const keyPlan = (name: string, key: string) => this.#cluster.keyPlans.get(`${name} ${key}`) ?? null
+    const quotaSpec = (name: string) => quota(name)?.spec
     const { format } = this.#cluster
     const listQuotas = () => ({ quotas: [...quotas.values()], next: null })
-    return { format, listQuotas, members: [], timeMs: 0, configuration, quota, flowsOf, keyPlan, pausedMs: () => 0 }
+    return {
+      format,
+      listQuotas,
+      members: [],
+      timeMs: 0,
+      configuration,
+      quota,
+      quotaSpec,
+      flowsOf,
+      keyPlan,
+      pausedMs: () => 0,
+    }
   }
   /** Applies the changes that this member was behind on. */
   async readBarrier(): Promise<void> {
