@@ -136,6 +136,8 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #registry = new Registry()
   /** Counts by op, outcome and reason. All three come from small fixed sets. */
   readonly #requests = new Map<string, Map<string, Map<string, number>>>()
+  /** The latest requests, which all had the same labels, and are not in `#requests` yet. Saves four lookups for each. */
+  readonly #latest = { op: '', outcome: '', reason: '', count: 0 }
   /** Counts by class and cause. */
   readonly #refusals = new Map<string, Map<string, number>>()
   #received = 0
@@ -236,8 +238,14 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 
   request(op: string, outcome: string, reason: string): void {
-    const reasons = getOrCreate(getOrCreate(this.#requests, op), outcome)
-    reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
+    const latest = this.#latest
+    if (op !== latest.op || outcome !== latest.outcome || reason !== latest.reason) {
+      this.#addLatest()
+      latest.op = op
+      latest.outcome = outcome
+      latest.reason = reason
+    }
+    latest.count++
   }
 
   received(count: number): void {
@@ -277,7 +285,16 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     this.#flushCommands.observe(commands)
   }
 
+  #addLatest(): void {
+    const { op, outcome, reason, count } = this.#latest
+    if (count === 0) return
+    const reasons = getOrCreate(getOrCreate(this.#requests, op), outcome)
+    reasons.set(reason, (reasons.get(reason) ?? 0) + count)
+    this.#latest.count = 0
+  }
+
   #collect(counter: Counter<'op' | 'outcome' | 'reason'>): void {
+    this.#addLatest()
     counter.reset()
     for (const [op, outcomes] of this.#requests)
       for (const [outcome, reasons] of outcomes)
