@@ -1,21 +1,20 @@
 /**
- * Adapts WebSocket connections to the session module's `Socket`: binary messages, pings, and backpressure in both
+ * Accepts WebSocket connections, and attaches each to a session: binary messages, pings, and backpressure in both
  * directions. Frames are opaque here.
  */
 import type { ServerResponse } from 'node:http'
-import type { Writable } from 'node:stream'
 import websocket from '@fastify/websocket'
 import { LIMITS, negotiateRevision, ProtocolError, REVISION_HEADER } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
-import { Pinger, type Socket } from '../../session/index.js'
+import { Pinger } from '../../session/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { callerOf } from '../request/authenticate.js'
 import type { ConnectionLimit } from './connection-limit.js'
 import { interceptUpgrades } from './other-upgrades.js'
 import { endRequestMemory } from './request-memory.js'
-import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from './small-message.js'
+import { SessionSocket } from './session-socket.js'
 import { UpgradeQueue } from './upgrade-queue.js'
 
 /** Call before adding other hooks. Otherwise the connection stays open when one of them rejects a handshake. */
@@ -100,57 +99,4 @@ function attach(context: Context, socket: WebSocket, request: FastifyRequest, pi
     pinger.remove(socket)
     handle.closed()
   })
-}
-
-/** A class, because V8 gives each object literal with getters a shape of its own, and then cannot optimize their use. */
-class SessionSocket implements Socket {
-  readonly #socket: WebSocket
-  readonly #stream: Writable
-  readonly #written: () => void
-  bufferedMessages = 0
-
-  /** `stream` is the connection under `socket`. Without compression `ws` queues nothing, so both may write to it. */
-  constructor(socket: WebSocket, stream: Writable, drained: () => void) {
-    this.#socket = socket
-    this.#stream = stream
-    this.#written = () => {
-      this.bufferedMessages--
-      drained()
-    }
-  }
-
-  get bufferedBytes(): number {
-    return this.#socket.bufferedAmount
-  }
-
-  send(bytes: Uint8Array, onSent?: () => void): void {
-    const socket = this.#socket
-    const callback =
-      onSent === undefined
-        ? this.#written
-        : (error?: Error | null): void => {
-            if (!error) onSent()
-            this.#written()
-          }
-    this.bufferedMessages++
-    if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
-      this.#stream.write(smallMessage(bytes, this.#stream.writableLength > 0), callback)
-    else socket.send(bytes, { binary: true, compress: false }, callback)
-  }
-
-  close(code: number, reason: string): void {
-    this.#socket.close(code, reason.slice(0, 120))
-  }
-
-  drop(): void {
-    this.#socket.terminate()
-  }
-
-  pause(): void {
-    this.#socket.pause()
-  }
-
-  resume(): void {
-    this.#socket.resume()
-  }
 }
