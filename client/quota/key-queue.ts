@@ -250,11 +250,12 @@ export class KeyQueue {
     return Math.max(backoffUntilMs, this.#replies.nextPollMs(first, first.timeout.deadlineMs, this.#owner.pollMs))
   }
 
+  /** The oldest takes whose whole costs fit. They get all their tokens or none, even those with `upTo`. */
   #batch(first: Queued<KeyTake>): Queued<KeyTake>[] {
     const batch = [first]
-    let room = first.upTo ? 0 : this.#replies.room(first.plan) - first.tokens
+    let room = this.#replies.room(first.plan) - first.tokens
     for (let take = first.newer; take !== null && take.tokens <= room; take = take.newer) {
-      if (take.upTo || take.plan !== first.plan) break
+      if (take.plan !== first.plan) break
       batch.push(take)
       room -= take.tokens
     }
@@ -272,7 +273,8 @@ export class KeyQueue {
     // Waiting needs a reply from which the other takes can learn why they time out.
     const waits = state.kind !== 'refused' && replies.isUpToDate && replies.error === null && replies.room(plan) < least
     const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
-    const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.key, plan)] }
+    const mode = upTo && batch.length === 1 ? TAKE.upTo : TAKE.all
+    const take = { mode, items: [takeItem(this.#owner.quota, cost, this.key, plan)] }
     const waitMs = Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0)
     const call = new KeyTakeCall(this.#deps, this.#waiting, take, sinceMs, waitMs, earlier?.call)
     const sent: Sent = { kind: 'sent', call, batch, sentMs: nowMs, wasWoken: false, isPeeking: false }

@@ -44,6 +44,28 @@ claim('takes share a request while the key has tokens, and each gets its own res
   t.equal(requests(client) - before, 3)
 })
 
+claim('takes with upTo share a request too, as long as their whole costs fit', async (t, cluster) => {
+  const { client, quota } = await setUp(cluster, 100, HOUR_MS)
+  const before = requests(client)
+  cluster.network.latencyMs = () => 20
+  const takes = times(34, () => quota.take(3, { key: 'k', upTo: true, timeout: 500 }))
+  t.same(
+    (await cluster.until(Promise.all(takes))).map(({ taken }) => taken),
+    [...times(33, () => 3), 1],
+  )
+  t.equal(requests(client) - before, 3)
+})
+
+claim('takes with upTo get what is left if another client has outrun their shared request', async (t, cluster) => {
+  const { client, quota } = await setUp(cluster, 12, HOUR_MS)
+  const outcomes = Promise.allSettled(times(4, () => quota.take(3, { key: 'k', upTo: true })))
+  await cluster.until(client.admit('q', 'k', 5))
+  t.same(
+    (await cluster.until(outcomes)).map((one) => (one.status === 'fulfilled' ? one.value.taken : one.reason.code)),
+    [3, 3, 1, 'QUOTA_EXCEEDED'],
+  )
+})
+
 claim('a shared request that another client has outrun is retried with what is left', async (t, cluster) => {
   const { client, quota } = await setUp(cluster, 10, HOUR_MS)
   const takes = times(10, () => quota.take(1, { key: 'k' }))
