@@ -2,7 +2,15 @@
 
 import t from '#tap'
 import fc from '../support/fast-check.js'
-import { checkTakes, findUnusedQuotas, LEAF_QUOTAS, QUOTAS, type Take, totalAdmitted } from './quota-checker.js'
+import {
+  checkTakes,
+  findUnusedQuotas,
+  LEAF_QUOTAS,
+  QUOTAS,
+  SLOW_QUOTA,
+  type Take,
+  totalAdmitted,
+} from './quota-checker.js'
 
 const FAST = 0
 const { tokens, perMs, burst } = LEAF_QUOTAS[FAST]!
@@ -22,7 +30,17 @@ t.test('accepts takes at the bound, and detects one extra token at any time', as
       /^quota chaos\/fast: \d+ admitted within \d+ ms, [\d.]+ above the bound$/,
     ])
   }
-  t.match(checkTakes([[FAST, burst + 1, 5, 5]]), [/101 admitted within 0 ms, 1\.00 above/])
+  t.match(checkTakes([[FAST, burst + 1, 5, 5]]), [/101 admitted within 0 ms, 0\.95 above/])
+})
+
+t.test('accepts a token that is early by the spare capacity, and no earlier', async (t) => {
+  const slow = LEAF_QUOTAS.findIndex(({ name }) => name === SLOW_QUOTA)
+  const afterBurst = (atMs: number): Take[] => [
+    [slow, LEAF_QUOTAS[slow]!.burst, 0, 0],
+    [slow, 1, atMs, atMs],
+  ]
+  t.same(checkTakes(afterBurst(950)), [])
+  t.match(checkTakes(afterBurst(949)), [/^quota chaos\/slow: 11 admitted within 949 ms/])
 })
 
 t.test('a take counts toward a window only if its whole interval is inside it', async (t) => {
@@ -63,7 +81,7 @@ t.test('agrees with a brute-force search of all windows', async () => {
         for (let fromMs = 0; fromMs <= 450; fromMs++) {
           for (let untilMs = fromMs; untilMs <= 450; untilMs++) {
             const inside = own.filter(([, , from, until]) => from >= fromMs && until <= untilMs)
-            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 1e-3)
+            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 0.051)
               return true
           }
         }

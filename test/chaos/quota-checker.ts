@@ -1,6 +1,6 @@
 /**
- * Checks that no quota admitted more than burst + rate × t in any window of length t. Takes from a child also count
- * toward its parent. A take is decided somewhere between its call and its result, so it counts only if that whole
+ * Checks that no quota admitted more than burst + spare + rate × t in any window of length t. Takes from a child also
+ * count toward its parent. A take is decided somewhere between its call and its result, so it counts only if that whole
  * interval is inside the window. Takes without a result do not count.
  */
 import type { Bandwidth } from '@leasehold/protocol'
@@ -24,8 +24,10 @@ export const QUOTAS: readonly ChaosQuota[] = [
 export const LEAF_QUOTAS: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
 /** All its takes are for one key. */
 export const PER_KEY_QUOTA: ChaosQuota = { name: 'chaos/per-key', tokens: 40, perMs: 1_000, burst: 10, parent: null }
-/** The documented tolerances of a per-key rate. A take may be charged 500 ms and a network delay before its call. */
-const PER_KEY_TOLERANCE = { tokens: 0.05, earlyMs: 1_000 }
+/** A take by key may be charged 500 ms and a network delay before its call. */
+const PER_KEY_EARLY_MS = 1_000
+/** What a bucket holds beyond its burst, as docs/concepts/guarantees.md states it: 0.05 tokens, or 1 s of refill if less. */
+const spareOf = ({ tokens, perMs }: Bandwidth): number => Math.min(0.05, (1_000 * tokens) / perMs)
 
 /** One admission. `quota` indexes `LEAF_QUOTAS`. */
 export type Take = readonly [quota: number, tokens: number, fromMs: number, untilMs: number]
@@ -40,13 +42,12 @@ export function checkTakes(takes: readonly Take[]): string[] {
 
 /** The same for `PER_KEY_QUOTA`, whose bound holds only while the leader does not change. */
 export function checkPerKeyTakes(takes: readonly Take[]): string[] {
-  const { tokens: extra, earlyMs } = PER_KEY_TOLERANCE
-  const widened = takes.map(([at, tokens, fromMs, untilMs]): Take => [at, tokens, fromMs - earlyMs, untilMs])
-  return checkBound({ ...PER_KEY_QUOTA, burst: PER_KEY_QUOTA.burst + extra }, widened)
+  const widened = takes.map(([at, tokens, fromMs, untilMs]): Take => [at, tokens, fromMs - PER_KEY_EARLY_MS, untilMs])
+  return checkBound(PER_KEY_QUOTA, widened)
 }
 
 function checkBound(quota: ChaosQuota, takes: readonly Take[]): string[] {
-  const worst = worstWindow(quota, takes)
+  const worst = worstWindow({ ...quota, burst: quota.burst + spareOf(quota) }, takes)
   if (worst === null) return []
   const { tokens, admitted, fromMs, untilMs } = worst
   const ms = Math.round(untilMs - fromMs)
