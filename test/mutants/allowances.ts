@@ -44,8 +44,8 @@ export const allowanceMutants: readonly Mutant[] = [
   {
     name: 'allowance: shared tokens are admitted after their allotment has expired',
     violates: 'no interval admits more than the burst plus the refill',
-    find: 'return expirations === this.#expirations',
-    replace: 'return expirations === this.#expirations || tokens === 2',
+    find: 'return generation === this.generation',
+    replace: 'return generation === this.generation || tokens === 2',
     tests: PATH,
   },
   {

@@ -51,12 +51,13 @@ export class Account implements TokenBalance {
   endMs = 0
   /** Free tokens are returned from then on. Only a grant extends the allotment, and at its end they would count as spent. */
   returnByMs = 0
-  /** The client allotments that were granted from the member's. */
-  readonly clients = new Set<ClientAllotment>()
   /** The sessions that have had a reply, and so know that they can join the queue. */
   readonly repliedSessions = new WeakSet<object>()
-  /** How often the allotment has expired. */
-  #expirations = 0
+  /**
+   * Replaced when the allotment expires, which ends its holds and client allotments. Its ID does not show that, because
+   * a later draw can extend an allotment that has expired only by this member's clock.
+   */
+  generation = Symbol()
   /** The last draw found no such shared quota. */
   isGone = false
   #reportedSpent = 0
@@ -173,10 +174,10 @@ export class Account implements TokenBalance {
     this.free -= tokens
     this.usedMs = nowMs
     this.#assertBalance()
-    const expirations = this.#expirations
+    const { generation } = this
     const isValid = (atMs: number): boolean => {
       this.freeAt(atMs)
-      return expirations === this.#expirations
+      return generation === this.generation
     }
     const end = (how: 'spent' | 'free', atMs: number): void => {
       if (isValid(atMs)) this[how] += tokens
@@ -188,9 +189,7 @@ export class Account implements TokenBalance {
 
   /** Expires the allotment. By the member's clock this happens before it does in the state machine. */
   expire(): void {
-    for (const client of this.clients) client.expired = true
-    this.clients.clear()
-    this.#expirations++
+    this.generation = Symbol()
     this.queue.expire()
     // Clients may have spent what they did not report, so the rest counts as spent, as it will in the state machine.
     this.spent = this.drawn - this.returned
@@ -244,7 +243,6 @@ export class Account implements TokenBalance {
     this.usedMs = nowMs
     client.granted += tokens
     client.grantedMs = nowMs
-    this.clients.add(client)
     this.#assertBalance()
   }
 

@@ -9,21 +9,21 @@ import type { SharedMemory } from '../memory.js'
 /** The member's current allotment of a quota. */
 interface Parent {
   readonly name: string
-  readonly allotmentId: number
+  readonly generation: symbol
 }
 
 /** The counts are cumulative, and spent + returned <= granted. */
 export interface ClientAllotment {
   readonly id: number
-  /** The ID of the member's allotment that the tokens came from. */
-  readonly parentId: number
+  /** That of the member's allotment when the tokens were granted. */
+  readonly generation: symbol
   granted: number
   spent: number
   returned: number
   /** When tokens were last granted. */
   grantedMs: number
-  /** True once the member's allotment has expired, or the client has dropped this one. */
-  expired: boolean
+  /** True once the client has dropped it. */
+  dropped: boolean
 }
 
 export class ClientAllotments {
@@ -37,9 +37,9 @@ export class ClientAllotments {
   }
 
   /** The session's allotment of this quota, or null if it has none or it has expired. */
-  find(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
+  find(session: object, { name, generation }: Parent): ClientAllotment | null {
     const found = this.#bySession.get(session)?.get(name)
-    return found === undefined || found.expired || found.parentId !== allotmentId ? null : found
+    return found?.generation === generation && !found.dropped ? found : null
   }
 
   /** When the session was last granted tokens of this quota, even under an expired allotment. 0 if never. */
@@ -48,14 +48,14 @@ export class ClientAllotments {
   }
 
   /** Opens an allotment, replacing an expired one. Returns null if there are too many. A session's first needs no room. */
-  open(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
+  open(session: object, { name, generation }: Parent): ClientAllotment | null {
     const allotments = this.#bySession.get(session) ?? new Map<string, ClientAllotment>()
     const isNew = !allotments.has(name)
     if (isNew && (allotments.size >= L.allotmentsPerSessionMax || this.#count >= L.allotmentsMax)) return null
     if (isNew && allotments.size > 0 && !this.#memory.hasRoom()) return null
     if (isNew) this.#add(1)
     const counts = { granted: 0, spent: 0, returned: 0, grantedMs: 0 }
-    const opened = { id: ++this.#lastId, parentId: allotmentId, ...counts, expired: false }
+    const opened = { id: ++this.#lastId, generation, ...counts, dropped: false }
     allotments.set(name, opened)
     this.#bySession.set(session, allotments)
     return opened

@@ -89,7 +89,7 @@ export class SharedLimiter {
     const allotment = dispenser.allotments.find(session, account)
     if (allotment !== null && allotment.id === allotmentId) account.applyClientReport(allotment, spent, returned)
     // The client has dropped this allotment, and would mistake its cumulative counts for new tokens.
-    else if (allotment !== null && allotment.granted === allotment.spent + allotment.returned) allotment.expired = true
+    else if (allotment !== null && allotment.granted === allotment.spent + allotment.returned) allotment.dropped = true
     this.#deps.startTicking()
     this.#sessions.add(session)
     this.#pauseNotifier.track(quota, session, nowMs)
