@@ -13,7 +13,7 @@ import {
 import { type Replica, upgradePendingDetail } from '../replica/index.js'
 import { KeyAccount } from './keyed/key-account.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
-import type { Need } from './pending-requests.js'
+import { AWAITING, type Need, type TokenRequest } from './pending-requests.js'
 import type { Rejection } from './replies.js'
 import { Account } from './shared/account.js'
 import { chainOf } from './shared/accounts.js'
@@ -77,11 +77,11 @@ export class QuotaValidator {
    * Whether a cached rejection should be rechecked, because tokens may have been returned since. This allows at most
    * one draw per cycle for a shared quota, which a take may join until it returns, and one request to the leader per `keyRejectionTtlMs` for a key.
    */
-  shouldRecheck(needs: readonly Need[], nowMs: number): boolean {
+  shouldRecheck({ needs, awaiting }: TokenRequest, nowMs: number): boolean {
     for (const { account, least } of needs) {
       const lacking = least - account.free
       if (lacking <= 0 || account.availableAtMs(least) <= nowMs) continue
-      if (account instanceof KeyAccount && account.isStale(nowMs)) continue
+      if (account instanceof KeyAccount && (awaiting & AWAITING.keys) !== 0 && account.isStale(nowMs)) continue
       if (!(account instanceof Account) || nowMs - Math.min(account.lastDrawMs, account.updatedMs) < account.cycleMs)
         return false
       if (this.available(account.name) < lacking) return false

@@ -284,17 +284,25 @@ t.test('a slow log does not make the leader of a key count as unavailable', asyn
   t.strictSame(await f.answered(first, second), ['took 1 by exact', 'took 1'])
 })
 
-t.test('a lagging follower does not deny a key by the rate of its former plan', async (t) => {
-  const f = await Allowances.of(3, { bandwidths: ['1/h'], plans: { pro: { bandwidths: ['100/s'] } } })
-  const { peer } = f.cluster.members[f.follower]!
-  await f.take(1, { at: f.leader })
-  f.cluster.network.swallow = ({ to, channel }) => to === peer && channel !== CHANNEL.forward
-  await f.command({ op: OP.keyPlanSet, name: 'q', key: 'k', plan: 'pro' })
-  const take = f.start(1)
-  await f.cluster.advance(20)
-  f.cluster.network.swallow = () => false
-  t.strictSame(await f.answered(take), ['took 1'])
-})
+for (const [when, before] of [
+  ['that is used up', ['took 1', 'took 1']],
+  ['that it has just denied', ['took 1', 'took 1', 'denied by 1h']],
+  ['that has tokens for only some takes', ['took 1']],
+] as const)
+  t.test(`a lagging follower does not deny a key by a former plan ${when}`, async (t) => {
+    const allowances = ['100/month']
+    const pro = { bandwidths: ['100/h'], allowances }
+    const f = await Allowances.of(3, { bandwidths: ['2/h'], allowances, plans: { pro } })
+    const { peer } = f.cluster.members[f.follower]!
+    for (const outcome of before) t.equal(await f.take(1), outcome)
+    f.cluster.network.swallow = ({ to, channel }) => to === peer && channel !== CHANNEL.forward
+    await f.command({ op: OP.keyPlanSet, name: 'q', key: 'k', plan: 'pro' })
+    const takes = [f.start(1), f.start(1)]
+    await f.cluster.advance(20)
+    f.cluster.network.swallow = () => false
+    t.strictSame(await f.answered(...takes), ['took 1', 'took 1'])
+    t.equal((await f.left())['1h'], 98 - Math.min(2, before.length), 'only admitted takes are charged')
+  })
 
 for (const fault of ['late', 'disconnected'])
   t.test(`a leader whose successor is ${fault} does not admit past a first allowance`, async (t) => {

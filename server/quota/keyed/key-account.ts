@@ -13,9 +13,11 @@ export class KeyedQuota {
   readonly accounts = new Map<string, KeyAccount>()
   /** Minimum time before a follower asks the leader again for an exhausted key. */
   readonly backoffMs: number
+  readonly hasPlans: boolean
 
   constructor(view: QuotaView) {
     this.view = view
+    this.hasPlans = Object.keys(view.spec.plans).length > 0
     this.backoffMs = Math.min(L.keyBackoffMs, burstOf(view.spec) / (4 * tokensPerMsOf(view.spec)))
   }
 }
@@ -97,9 +99,12 @@ export class KeyAccount implements TokenBalance {
     this.free -= tokens
   }
 
-  /** Whether a cached rejection is too old to trust, since the key may have been refunded or reset. */
+  /**
+   * Whether a cached rejection must not deny a take that the leader has not seen. The key may since have been refunded
+   * or reset. If the quota has plans, it may have been assigned one that this member has not applied yet.
+   */
   isStale(nowMs: number): boolean {
-    return nowMs - this.#updatedMs >= L.keyRejectionTtlMs
+    return this.quota.hasPlans || nowMs - this.#updatedMs >= L.keyRejectionTtlMs
   }
 
   invalidate(): void {

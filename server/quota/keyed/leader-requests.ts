@@ -4,7 +4,7 @@
  * unchanged, and the leader repeats its cached response, so a slow leader never charges a key twice. The tokens in a
  * response are lost only if the leader changes before it arrives.
  */
-import { LIMITS, type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protocol'
+import { LIMITS, type PeerId, type QuotaView, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { mayAnswerFrom } from '../freshness.js'
@@ -21,7 +21,7 @@ import {
   type NamedKeyRequest,
 } from './messages.js'
 import { lacksAllowances, uncountedVersionOf } from './plans.js'
-import type { KeyResult } from './store/bucket-store.js'
+import type { KeyRequest, KeyResult } from './store/bucket-store.js'
 import { type LeaderQueues, OUTDATED_KEY } from './waiting/leader-queues.js'
 
 /** A read of a key's bucket that takes nothing. */
@@ -100,7 +100,7 @@ export class LeaderRequests {
     account.asked = 0
     account.unused = 0
     const request = { least, wanted, returned, plan }
-    account.applyResult(this.#queues.take(quota.view, key, request, nowMs), 0, nowMs)
+    account.applyResult(this.#take(quota.view, key, request, nowMs), 0, nowMs)
   }
 
   /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
@@ -220,14 +220,19 @@ export class LeaderRequests {
     if (view?.spec.perKey !== true) return OUTDATED_KEY
     const suspension = suspensionOf(this.#replica, [{ quota, key, cost: 1 }], nowMs)
     const isOutdated = lacksAllowances(view, request.version)
-    if (suspension === null && !isOutdated) {
-      const result = this.#queues.take(view, key, request, nowMs)
-      // The key may lack tokens only under the plan that it had before.
-      const assigned = result.granted === 0 && result.retryAfterMs > 0 ? this.#replica.state.keyPlan(quota, key) : null
-      return assigned === null || assigned === request.plan ? result : { ...result, refusal: 'outdated' }
-    }
+    if (suspension === null && !isOutdated) return this.#take(view, key, request, nowMs)
     const refunded = this.#queues.take(view, key, { ...request, least: 0, wanted: 0 }, nowMs)
     return suspension === null ? OUTDATED_KEY : { ...refunded, remaining: 0, retryAfterMs: suspension.retryAfterMs }
+  }
+
+  /** Reports no shortage under a plan that the key no longer has. The request then gets nothing, and starts over. */
+  #take(view: QuotaView, key: string, request: KeyRequest, nowMs: number): KeyResult {
+    const result = this.#queues.take(view, key, request, nowMs)
+    const assigned = result.retryAfterMs > 0 ? this.#replica.state.keyPlan(view.name, key) : null
+    if (assigned === null || assigned === request.plan) return result
+    const { granted: returned } = result
+    if (returned > 0) this.#queues.take(view, key, { ...request, least: 0, wanted: 0, returned }, nowMs)
+    return { ...result, granted: 0, refusal: 'outdated' }
   }
 
   #expirePeeks(nowMs: number): void {

@@ -375,7 +375,7 @@ export class Rates {
 
   /** Denies the request without a draw, and returns true, if its tokens are known to be unavailable. */
   #denyIfExhausted(request: TokenRequest, nowMs: number): boolean {
-    if (this.#dispenser.availableAtMs(request) <= nowMs || this.#deps.validator.shouldRecheck(request.needs, nowMs))
+    if (this.#dispenser.availableAtMs(request) <= nowMs || this.#deps.validator.shouldRecheck(request, nowMs))
       return false
     this.#dispenser.deny(request, nowMs)
     return true

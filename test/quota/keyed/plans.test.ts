@@ -113,6 +113,18 @@ t.test('a plan assigned to a key overrides the plan that a take names', async (t
   t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
 })
 
+t.test('a follower that becomes the leader does not deny a pending take by a former plan', async (t) => {
+  const cluster = new FakeCluster()
+  cluster.set('q', { perKey: true, bandwidths: ['1/h'], plans: { pro: { bandwidths: ['100/h'] } } })
+  cluster.elect(null)
+  const takes = [cluster.take(1, [['q', 'k']]), cluster.take(1, [['q', 'k']])]
+  cluster.keyPlans.set('q k', 'pro')
+  cluster.elect(1)
+  cluster.clock.advance(50)
+  await afterBarrier()
+  t.match(takes, [{ outcome: { code: OK } }, { outcome: { code: OK } }])
+})
+
 t.test("the reply to an adjustment uses the key's last plan", async (t) => {
   const { made: cluster, take } = setup()
   t.match(take(0, 40, 'pro'), { code: OK })

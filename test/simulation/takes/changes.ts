@@ -20,6 +20,8 @@ const TIMEOUT_MS = 20_000
 /** Outlasts an election, so that the takes of a waiting call are all answered by the cluster. */
 const WAIT_MS = 15_000
 const PAUSE_MS_MAX = 120
+/** "A member may deny a key for 1 s after a higher rate." */
+const HIGHER_RATE_MS = 1_000
 const TAKES_AFTER_HEALING = 3
 const TAKES_SHOWN = 14
 /** The length of a fault, in election timeouts. Around 1, a member can be deposed without noticing a pause. */
@@ -113,6 +115,8 @@ interface Answer {
   readonly result: string
   /** It failed, and may have been counted. */
   readonly isUnknown: boolean
+  /** When it started, the leader had applied an assignment of a plan to the key. */
+  readonly leaderHadPlan: boolean
 }
 
 /** One change of one quota, and the takes that started after it was acknowledged. */
@@ -191,8 +195,7 @@ class Round {
     const { before, effect } = CHANGES[name]
     await client.setQuota(quota, before(base))
     if (effect === 'looser') await client.admit(quota, KEY, SMALL)
-    // A follower may repeat a denial by a rate for 1 s, as after a refund.
-    const key = effect === 'looser' && name !== 'faster plan' ? KEY : 'other key'
+    const key = effect === 'looser' ? KEY : 'other key'
     await Promise.all(this.#callers.map((one) => one.client.admit(quota, key)))
   }
 
@@ -227,6 +230,7 @@ class Round {
     if (replica?.leads && member !== leader) cluster.count('take at a deposed leader')
     else if (replica?.state.quota(quota)?.version !== leader.host?.replica.state.quota(quota)?.version)
       cluster.count('take at an outdated follower')
+    const leaderHadPlan = leader.host?.replica.state.keyPlan(quota, KEY) !== null
     const outcome = await METHODS[method](client, quota).then(
       (admitted) => ({ result: admitted ? 'admitted' : 'denied', isUnknown: false }),
       (error: unknown) => {
@@ -235,7 +239,7 @@ class Round {
       },
     )
     cluster.trace.note(scheduler.nowMs, method, member.name, quota, outcome.result)
-    answers.push({ method, member, startMs, endMs: scheduler.nowMs, ...outcome })
+    answers.push({ method, member, startMs, endMs: scheduler.nowMs, leaderHadPlan, ...outcome })
   }
 
   async #check(trial: Trial, client: Client): Promise<void> {
@@ -257,7 +261,11 @@ class Round {
       check(bound <= SMALL, `${bound} takes were admitted on an allowance of ${SMALL}`, admitted)
     else {
       const mayLackQuorum = (one: Answer) => wasCutOff(one) && one.startMs < this.#healedMs + RECONNECT_MS
-      const denied = answers.filter((one) => one.result === 'denied' && !mayLackQuorum(one))
+      // On etcd, a follower can acknowledge a plan before the leader, which decides the rates, has applied it.
+      const leaderMayLag = name === 'faster plan' && this.#cluster.engineName === 'etcd'
+      const mayLackPlan = (one: Answer) =>
+        leaderMayLag && !one.leaderHadPlan && one.startMs < trial.acknowledgedMs + HIGHER_RATE_MS
+      const denied = answers.filter((one) => one.result === 'denied' && !mayLackQuorum(one) && !mayLackPlan(one))
       check(denied.length === 0, 'a member that can reach a quorum denied a take from older state', denied)
     }
     const isRecorded = recorded >= bound && recorded <= admitted.length + unknown
