@@ -92,8 +92,9 @@ export class Gateway {
       socket.destroy()
       return
     }
-    intake.memory.add(USE.gateway, bytes)
-    socket.once('close', () => intake.memory.add(USE.gateway, -bytes))
+    const account = new MemoryAccount(intake.memory, { shed: () => socket.destroy() })
+    account.add(USE.gateway, bytes)
+    socket.once('close', () => account.close())
   }
 
   /** A check that was not decided at once keeps its headers, which may be large, until its response is sent. */

@@ -7,9 +7,11 @@
  * - Long-lived uses stop when together they have reached that use's `share` of the budget.
  * - Requests in flight stop when together they have reached that use's `share` of the room that long-lived uses leave.
  * - Renewals and releases have a reserve that nothing else can use.
+ *
+ * The budget's size varies, because clients borrow the room that the state does not use. If it shrinks below what they
+ * hold, some are disconnected. Otherwise the member would run out of heap, and lose all of them.
  */
 import { assertRules, CLASS, classOf, isChange, OP, type Op, ProtocolError } from '@leasehold/protocol'
-import type { SharedMemory } from '../quota/index.js'
 
 const MIB = 1_048_576
 
@@ -35,6 +37,8 @@ export const CLIENT_BYTES = {
   watch: 2_048,
   /** An event in a page of history that is being read. */
   event: 2_048,
+  /** A request that waits for a lease search, without its parameters. It stays queued if its connection closes. */
+  search: 12_288,
 } as const
 
 /** V8 uses two bytes for each character of a string if any of them is beyond Latin-1. */
@@ -74,6 +78,17 @@ export const USE = {
 /** Requests in flight have this much room even if memory that is never rejected has taken theirs. */
 const ROOM_SHARE_MIN = 1 / 32
 
+/** The levels are shares of the budget that long-lived uses hold. */
+const SHEDDING = {
+  fromShare: 1 - USE.renewal.share,
+  /** Below the level of connections, so that a client that was shed for its waiting requests can return without them. */
+  toShare: USE.connection.share - 1 / 64,
+  /** A client with this many watches and waiting requests is shed before all others. */
+  heavyCount: 256,
+  /** Other lease holders keep this much, because the takes that a leader queues for followers cannot be shed. */
+  holdersShare: USE.connection.share - USE.waitingTake.share,
+} as const
+
 assertRules('client memory', [
   [USE.waitingTake.share < USE.waitingAcquire.share, 'waiting takes leave room for waiting acquires'],
   [USE.waitingAcquire.share < USE.connection.share, 'waiting requests leave room for connections'],
@@ -87,32 +102,80 @@ export function useOf(op: Op): MemoryUse {
   return isChange(op) ? USE.write : USE.query
 }
 
+/** The budget as one use sees it, for modules that do not know the others. */
+export interface MemoryShare {
+  hasRoom(bytes?: number): boolean
+  /** Throws ProtocolError unless the bytes fit. */
+  check(bytes: number): void
+  /** Counts bytes, whether or not they fit. A negative number frees them. */
+  add(bytes: number): void
+}
+
+/** A connection that can be closed to free its memory. */
+export interface Sheddable {
+  /** The number of its watches and waiting requests. */
+  readonly heldCount?: number
+  /** `detail` is for the error, if the connection can carry one. */
+  shed(detail: string): void
+}
+
+const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
+
 export class ClientMemory {
   readonly ownBytes: number
-  readonly #borrowableBytes: () => number
+  /** The accounts that can be shed, oldest first. Maintained by MemoryAccount. */
+  readonly owners = new Map<MemoryAccount, Sheddable>()
+  readonly #extraBytes: () => number
+  #bytesMax: number
   #longLived = 0
   #inFlight = 0
   #reserve = 0
 
-  /** `borrowableBytes` is the unused room of other budgets that clients may use for now. */
-  constructor(ownBytes: number, borrowableBytes = (): number => 0) {
-    this.ownBytes = ownBytes
-    this.#borrowableBytes = borrowableBytes
+  /** `extraBytes` returns what clients may borrow from other budgets, or must leave to others if it is negative. */
+  constructor(ownBytes: number, extraBytes = (): number => 0) {
+    this.ownBytes = this.#bytesMax = ownBytes
+    this.#extraBytes = extraBytes
   }
 
+  /** As of the last `resize`. */
   get bytesMax(): number {
-    return this.ownBytes + this.#borrowableBytes()
+    return this.#bytesMax
   }
 
   get bytes(): number {
     return this.#longLived + this.#inFlight + this.#reserve
   }
 
-  admits(use: MemoryUse, bytes: number): boolean {
-    return this.#fits(use, bytes, this.ownBytes) || this.#fits(use, bytes, this.bytesMax)
+  /**
+   * Call periodically. Updates the budget's size, and sheds clients if they no longer fit: those with the most watches
+   * and waiting requests, then those without leases, and among equals the newest. Returns how many.
+   */
+  resize(): number {
+    const bytesMax = this.ownBytes + this.#extraBytes()
+    this.#bytesMax = bytesMax
+    if (this.#longLived <= SHEDDING.fromShare * bytesMax) return 0
+    const detail =
+      `this member's memory budget for clients has shrunk to ${mib(bytesMax)} with ${mib(this.bytes)} in use, so it ` +
+      'closes some connections. Retry on another member, or give this member a larger heap (--max-old-space-size)'
+    const clients = [...this.owners].reverse().map(([account, owner]) => {
+      const weight = Math.floor((owner.heldCount ?? 0) / SHEDDING.heavyCount)
+      return { account, owner, rank: weight > 0 ? 1 + weight : account.holdsLeases ? 0 : 1 }
+    })
+    const holdersKept = (SHEDDING.holdersShare * bytesMax) / (CLIENT_BYTES.connection + CLIENT_BYTES.session)
+    let count = 0
+    for (const { account, owner, rank } of clients.sort((a, b) => b.rank - a.rank)) {
+      // A socket's own memory is freed only when it has closed.
+      if (this.#longLived - count * CLIENT_BYTES.connection <= SHEDDING.toShare * bytesMax) break
+      if (rank === 0 && clients.length - count <= holdersKept) break
+      owner.shed(detail)
+      account.close()
+      count++
+    }
+    return count
   }
 
-  #fits({ pool, share }: MemoryUse, bytes: number, bytesMax: number): boolean {
+  admits({ pool, share }: MemoryUse, bytes: number): boolean {
+    const bytesMax = this.#bytesMax
     if (pool === 'reserve') return this.#reserve + bytes <= share * bytesMax || this.bytes + bytes <= bytesMax
     const room = (1 - USE.renewal.share) * bytesMax - this.#longLived
     if (pool === 'inFlight') return this.#inFlight + bytes <= share * Math.max(room, ROOM_SHARE_MIN * bytesMax)
@@ -138,9 +201,12 @@ export class ClientMemory {
     return () => this.add(use, -bytes)
   }
 
-  /** The budget as the quota service sees it. */
-  sharedFor(use: MemoryUse): SharedMemory {
-    return { hasRoom: () => this.admits(use, 1), add: (bytes) => this.add(use, bytes) }
+  sharedFor(use: MemoryUse): MemoryShare {
+    return {
+      hasRoom: (bytes = 1) => this.admits(use, bytes),
+      check: (bytes) => this.check(use, bytes),
+      add: (bytes) => this.add(use, bytes),
+    }
   }
 
   /** OVERLOADED for a request in flight, whose room returns within moments. Otherwise LIMIT_REACHED. */
@@ -149,7 +215,6 @@ export class ClientMemory {
   }
 
   rejectionDetail({ noun }: MemoryUse): string {
-    const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
     return (
       `this member's memory budget for clients has no room for more ${noun} (${mib(this.bytes)} of ` +
       `${mib(this.bytesMax)} in use); nothing was executed. Retry later or on another member, or give this member ` +
@@ -165,9 +230,18 @@ export class MemoryAccount {
   #inFlight = 0
   #reserve = 0
   #closed = false
+  /** Whether the owner has used a lease. Such owners are shed last. */
+  holdsLeases = false
 
-  constructor(memory: ClientMemory) {
+  /** Without an `owner`, the account is never shed. */
+  constructor(memory: ClientMemory, owner?: Sheddable) {
     this.#memory = memory
+    if (owner !== undefined) memory.owners.set(this, owner)
+  }
+
+  /** Keeps the account from being shed, when another one takes over its connection. */
+  disown(): void {
+    this.#memory.owners.delete(this)
   }
 
   /** Like `ClientMemory.add`. Does nothing after `close`. */
@@ -176,11 +250,15 @@ export class MemoryAccount {
     this.#memory.add(use, bytes)
     if (use.pool === 'inFlight') this.#inFlight += bytes
     else if (use.pool === 'longLived') this.#longLived += bytes
-    else this.#reserve += bytes
+    else {
+      this.#reserve += bytes
+      this.holdsLeases = true
+    }
   }
 
   /** Idempotent. */
   close(): void {
+    this.disown()
     this.add(USE.connection, -this.#longLived)
     this.add(USE.query, -this.#inFlight)
     this.add(USE.renewal, -this.#reserve)

@@ -17,6 +17,7 @@ export {
   type WaitingTakes,
   wireCodeOf,
 } from '../quota/index.js'
+export { poolMapBytes } from '../replica/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
 export {
@@ -26,6 +27,7 @@ export {
   headerBytes,
   MemoryAccount,
   type MemoryUse,
+  type Sheddable,
   USE,
   useOf,
 } from './client-memory.js'

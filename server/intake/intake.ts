@@ -66,8 +66,8 @@ export class Intake {
     this.memory = options.memory ?? new ClientMemory(this.limits.clientBytesMax)
     this.spareEntriesLeft = Math.floor((this.memory.ownBytes * this.limits.spareEntriesShare) / CLIENT_BYTES.spareEntry)
     this.requestLog = new RequestLog(options.clock, options.telemetry)
-    this.shards = new TenantShards(options.replica)
-    this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits)
+    this.shards = new TenantShards(options.replica, this.limits.deckBytesMax)
+    this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits, this.memory)
   }
 
   /** Throws if this intake was created without a quota service. */

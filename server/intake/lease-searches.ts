@@ -9,7 +9,8 @@ import { ProtocolError } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { AppliedState, Replica } from '../replica/index.js'
 import type { AuthContext } from './auth-context.js'
-import type { INTAKE_LIMITS } from './limits.js'
+import { CLIENT_BYTES, ClientMemory, decodedBytes, USE } from './client-memory.js'
+import { INTAKE_LIMITS } from './limits.js'
 
 type Limits = Readonly<Record<keyof typeof INTAKE_LIMITS & `search${string}`, number>>
 type Search = Parameters<AppliedState['searchLeases']>[0]
@@ -24,6 +25,7 @@ export class LeaseSearches {
   readonly #replica: Pick<Replica, 'state'>
   readonly #clock: Clock
   readonly #limits: Limits
+  readonly #memory: ClientMemory
   /** The searches that have not started, by their parameters. */
   readonly #queued = new Map<string, Promise<SearchResult>>()
   /** Resolves when the last queued search has ended. */
@@ -31,7 +33,13 @@ export class LeaseSearches {
   /** When the time that scans have used is within their share again. */
   #nextScanMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: Pick<Replica, 'state'>, clock: Clock, limits: Limits) {
+  constructor(
+    replica: Pick<Replica, 'state'>,
+    clock: Clock,
+    limits: Limits,
+    memory = new ClientMemory(INTAKE_LIMITS.clientBytesMax),
+  ) {
+    this.#memory = memory
     this.#replica = replica
     this.#clock = clock
     this.#limits = limits
@@ -44,14 +52,26 @@ export class LeaseSearches {
     const prefixes = rights.within('lease:read', prefix)
     const includes = (name: string) => name.startsWith(prefix) && rights.may('lease:read', name)
     const key = JSON.stringify([prefixes, query])
-    const result = await (this.#queued.get(key) ?? this.#start(key, { ...query, prefixes, includes }))
+    const free = this.#memory.reserve(USE.query, CLIENT_BYTES.search + decodedBytes(key.length))
+    const result = await this.#search(key, { ...query, prefixes, includes }).finally(free)
     const isStillAllowed = prefixes.every((one) => auth.may('lease:read', one))
     return isStillAllowed ? result : this.find(auth, { prefix, ...query })
   }
 
-  #start(key: string, search: Search): SearchResult | Promise<SearchResult> {
-    const first = this.#scan(search).next()
-    if (first.done) return first.value
+  async #search(key: string, search: Search): Promise<SearchResult> {
+    let queued = this.#queued.get(key)
+    if (queued === undefined) {
+      const first = this.#scan(search).next()
+      if (first.done) return first.value
+      queued = this.#enqueue(key, search)
+    }
+    const result = await queued
+    // Otherwise all requests that share the scan would build their pages before the first is sent.
+    await new Promise<void>((resolve) => this.#clock.soon(resolve))
+    return result
+  }
+
+  #enqueue(key: string, search: Search): Promise<SearchResult> {
     if (this.#queued.size >= this.#limits.searchesQueuedMax) throw overloaded()
     const deadlineMs = this.#clock.monotonicMs() + this.#limits.searchQueuedMsMax
     const result = this.#tail.then(() => this.#run(key, search, deadlineMs))

@@ -3,7 +3,7 @@
  * derived indexes, on 64-bit V8, and assume that no string is shared, so they err on the high side. `apply` never
  * reads them: they can change without a new format.
  */
-import type { QuotaSpec, Role } from '@leasehold/protocol'
+import type { PoolMap, QuotaSpec, Role } from '@leasehold/protocol'
 
 /** Per row, excluding its strings. */
 export const ROW_BYTES = {
@@ -71,6 +71,12 @@ export function specBytes({ keys, plans, allowances }: QuotaSpec): number {
     bytes += nameBytes(name) + (3 + bandwidths.length + (allowances?.length ?? 0)) * OBJECT_BYTES
   }
   return bytes
+}
+
+/** A copy of a pool's map. Its strings belong to the state. */
+export function poolMapBytes({ workers, history, sizes }: PoolMap): number {
+  const rows = workers.length + (history?.departures.length ?? 0) + (sizes?.size ?? 0)
+  return 8 * OBJECT_BYTES + rows * (OBJECT_BYTES + ENTRY_BYTES)
 }
 
 export function roleBytes({ name, principals, rules }: Omit<Role, 'version'>): number {

@@ -39,8 +39,6 @@ export const HEAP = {
   /** A smaller heap gets budgets that may not all fit at once. */
   smallestBytes: 96 * MIB,
   restBytesMin: 12 * MIB,
-  /** From this heap on, clients may borrow a share of the room of the state and the usage, up to a total. */
-  lending: { heapBytesMin: 512 * MIB, share: 0.75, clientBytesMax: 600 * MIB },
 } as const
 
 /** In bytes. */
@@ -49,7 +47,7 @@ export interface HeapBudgets {
   readonly state: number
   /** The default of `--usage-bytes`. */
   readonly usage: number
-  /** Connections, watches, waiting requests and requests in flight (intake/client-memory.ts). */
+  /** Connections, watches, requests, and the tables of quotas and pools in use (intake/client-memory.ts). */
   readonly clients: number
   /** Reserved for waiting takes. Beyond it, they use free room in `clients`. */
   readonly takes: number
@@ -85,16 +83,11 @@ export function heapBudgets(heapBytes: number): HeapBudgets {
 }
 
 /**
- * How much clients may borrow while the state and the usage are empty. Versions up to 0.4.0 limited clients only by their
- * number, and recommended 512 MiB for thousands. What fitted there beside a small state must not be rejected now. The
- * loan shrinks as the state grows, but no client is dropped for that, so it is an exception to the first invariant.
+ * How much clients may borrow while the state and the usage are empty: all of their room. Versions up to 0.4.0 limited
+ * clients only by their number, and what fitted there beside a small state must not be rejected now. The loan shrinks
+ * as the state grows, and the clients that then no longer fit are disconnected (intake/client-memory.ts).
  */
-export function lendableBytes(heapBytes: number): number {
-  const { heapBytesMin, share, clientBytesMax } = HEAP.lending
-  if (heapBytes < heapBytesMin) return 0
-  const budgets = heapBudgets(heapBytes)
-  return Math.max(0, Math.floor(Math.min(share * replicatedBytes(budgets), clientBytesMax - budgets.clients)))
-}
+export const lendableBytes = (budgets: HeapBudgets): number => Math.floor(replicatedBytes(budgets))
 
 /** Throws RangeError if the budgets do not fit the heap. */
 export function assertHeapBudgets(heapBytes: number, budgets: HeapBudgets): void {
@@ -111,12 +104,13 @@ for (let bytes = HEAP.smallestBytes; bytes <= 65_536 * MIB; bytes *= 2) assertHe
 
 /** Each cache's share of their budget, and the size of an entry with the longest key. */
 const CACHES = {
-  jwts: { share: 0.08 },
+  jwts: { share: 0.07 },
+  decks: { share: 0.04 },
   keyAccounts: { share: 0.08, entryBytes: 1_280 },
   adjustmentIds: { share: 0.49, entryBytes: 72 },
   topKeys: { share: 0.13, entryBytes: 600 },
   /** One entry stands for an exact count and a counter of the sketch in each period, for real and shadow denials. */
-  deniedKeys: { share: 0.22, entryBytes: 4 * QUOTA_LIMITS.activityPeriods * 680 },
+  deniedKeys: { share: 0.19, entryBytes: 4 * QUOTA_LIMITS.activityPeriods * 680 },
 } as const
 
 const sumOf = (shares: readonly number[]): number => Math.round(1_000 * shares.reduce((sum, one) => sum + one)) / 1_000
@@ -137,6 +131,8 @@ export function quotaCacheSizes({ caches }: HeapBudgets): QuotaCacheSizes {
 }
 
 export const jwtCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.jwts.share)
+
+export const deckCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.decks.share)
 
 /** Connections over the limit, and as many TLS handshakes, may exceed their part of the budget by 1/32 of it. */
 export function connectionsOverMax({ clients }: HeapBudgets): number {

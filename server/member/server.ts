@@ -41,6 +41,7 @@ import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
 import {
   connectionsOverMax,
+  deckCacheBytes,
   type HeapBudgets,
   heapBudgets,
   jwtCacheBytes,
@@ -196,8 +197,8 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     disk,
     quotaKeysMax: config.quotaKeysMax,
     quotaMemory: { takeBytesMax: budgets.takes, caches: quotaCacheSizes(budgets) },
-    intakeLimits: { clientBytesMax: budgets.clients },
-    lendableBytes: lendableBytes(heapBytes),
+    intakeLimits: { clientBytesMax: budgets.clients, deckBytesMax: deckCacheBytes(budgets) },
+    lendableBytes: lendableBytes(budgets),
     ...shared,
   })
   onClose(() => services.close())

@@ -5,10 +5,13 @@
  *
  * Only the latest frames matter, so nothing is queued. A reader that has not drained its previous frames is skipped,
  * and eventually dropped.
+ *
+ * Each version of a map is kept until its last watcher has a newer one. Without memory for a third version, a pool's
+ * next map waits until all watchers have the latest.
  */
 import { type ErrorCode, type PoolMap, ProtocolError } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { Replica } from '../replica/index.js'
+import { poolMapBytes, type Replica } from '../replica/index.js'
 import {
   type EncodedMap,
   encodeCurrentStates,
@@ -35,10 +38,21 @@ export interface PoolWatch {
   close(): void
 }
 
+/** The memory budget that published pools are counted in. */
+export interface PoolMemory {
+  hasRoom(bytes: number): boolean
+  /** Throws ProtocolError LIMIT_REACHED unless the bytes fit. */
+  check(bytes: number): void
+  /** A negative number frees memory. */
+  add(bytes: number): void
+}
+
 export interface PublisherOptions {
   readonly replica: Pick<Replica, 'state'>
   readonly clock: Clock
   readonly telemetry: Telemetry
+  /** Without it, pools are limited only by the number of watches. */
+  readonly memory?: PoolMemory
   /** Overrides for tests. */
   readonly limits?: Partial<PublishLimits>
 }
@@ -66,6 +80,22 @@ interface PublishedPool {
   early: Map<EncodedMap, { readonly basic: boolean; readonly extended: boolean }>
   /** The watchers, by tick. */
   readonly groups: readonly Set<Watcher>[]
+  /** What is counted for it in the memory budget. */
+  bytes: number
+}
+
+/** The heap that a published pool takes besides its maps, and that the states of one map take. */
+const POOL_BYTES = 6_144
+const STATES_BYTES = 1_024
+
+/** Includes the frames, which are outside the heap. */
+const bytesOfMap = ({ table, basic, extended }: EncodedMap): number =>
+  poolMapBytes(table) + STATES_BYTES + basic.length + (extended === basic ? 0 : extended.length)
+
+function bytesOfPool(current: PoolMap, maps: Iterable<EncodedMap>): number {
+  let bytes = POOL_BYTES + poolMapBytes(current)
+  for (const map of maps) bytes += bytesOfMap(map)
+  return bytes
 }
 
 export class Publisher {
@@ -93,7 +123,12 @@ export class Publisher {
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
     const published = this.#pools.get(name) ?? this.#openPool(name)
     if (!extended && hasStoredSizes(published.current)) throw new ProtocolError('POOL_CONFLICT', tooOld(name))
-    this.#pools.set(name, published)
+    if (!this.#pools.has(name)) {
+      const bytes = bytesOfPool(published.current, [published.latest])
+      this.#options.memory?.check(bytes)
+      this.#count(published, bytes)
+      this.#pools.set(name, published)
+    }
     const { latest } = published
     const watcher = {
       reader,
@@ -117,6 +152,7 @@ export class Publisher {
   close(): void {
     this.#stopTimer?.()
     this.#stopTimer = null
+    for (const published of this.#pools.values()) this.#count(published, 0)
     this.#pools.clear()
   }
 
@@ -125,13 +161,22 @@ export class Publisher {
     if (current === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
     const groups = Array.from({ length: this.#limits.ticks }, () => new Set<Watcher>())
     const latest = encodeIfChanged(current, null, this.#limits)
-    return { current, latest, states: new Map(), early: new Map(), groups }
+    return { current, latest, states: new Map(), early: new Map(), groups, bytes: 0 }
+  }
+
+  #count(published: PublishedPool, bytes: number): void {
+    this.#options.memory?.add(bytes - published.bytes)
+    published.bytes = bytes
   }
 
   #remove(name: string, group: Set<Watcher>, watcher: Watcher): void {
     if (!group.delete(watcher)) return
     this.#watches--
-    if (this.#pools.get(name)?.groups.every(({ size }) => size === 0)) this.#pools.delete(name)
+    const published = this.#pools.get(name)
+    if (published?.groups.every(({ size }) => size === 0)) {
+      this.#count(published, 0)
+      this.#pools.delete(name)
+    }
     if (this.#pools.size > 0) return
     this.close()
     this.#updateGauges()
@@ -193,7 +238,7 @@ export class Publisher {
       if (current === null) this.#endWatches(name, published, 'POOL_NOT_FOUND', `${name} was deleted`, () => true)
       else {
         published.current = current
-        published.latest = encodeIfChanged(current, published.latest, this.#limits)
+        this.#updateMap(published)
         published.states = new Map()
         published.early = new Map()
         if (hasStoredSizes(current))
@@ -201,6 +246,17 @@ export class Publisher {
       }
     }
     this.#updateGauges()
+  }
+
+  #updateMap(published: PublishedPool): void {
+    const { current, latest, groups } = published
+    const maps = new Set<EncodedMap>()
+    for (const group of groups) for (const { received } of group) maps.add(received)
+    // A latest map that no watcher has yet is replaced, which takes no more memory.
+    const addsThird = maps.size > 1 && maps.has(latest) && latest.table.epoch === current.epoch
+    if (!addsThird || (this.#options.memory?.hasRoom(bytesOfMap(latest)) ?? true))
+      published.latest = encodeIfChanged(current, latest, this.#limits)
+    this.#count(published, bytesOfPool(current, maps.add(published.latest)))
   }
 
   #endWatches(

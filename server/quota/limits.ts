@@ -11,6 +11,12 @@ export const QUOTA_LIMITS = {
   allotmentsMax: 100_000,
   /** The heap that one of them uses. */
   allotmentBytes: 384,
+  /** The heap that a quota in use takes besides its row: a shared quota's account, a bucket table, and its counts. */
+  accountBytes: 1_792,
+  bucketTableBytes: 1_792,
+  activityBytes: 512,
+  /** Added to a bucket table for each rate of each plan. */
+  planRateBytes: 256,
   /** Maximum number of demands in one draw. Further demands wait for the next draw. */
   demandsPerDrawMax: 4_096,
 

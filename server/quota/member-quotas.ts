@@ -13,7 +13,7 @@ import { CatchUps, mayBeOutdated } from './freshness.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { SECRET_BYTES } from './keyed/store/siphash.js'
 import { QUOTA_LIMITS as L } from './limits.js'
-import { QUOTA_CACHE_SIZES, type QuotaCacheSizes, type SharedMemory, UNLIMITED_MEMORY } from './memory.js'
+import { QUOTA_CACHE_SIZES, type QuotaCacheSizes, type SharedMemory, tableBytesOf, UNLIMITED_MEMORY } from './memory.js'
 import type { ClientSession, QuotaService, Top, UsageReport, Waiting } from './quota-service.js'
 import { QuotaReplies, type Rejection, type ReplyTarget, SHUTTING_DOWN } from './replies.js'
 import type { TakeRecipient } from './take/decision.js'
@@ -173,6 +173,10 @@ export class MemberQuotas implements QuotaService {
     const { quotas } = this.#replica.state.listQuotas({ prefix: '', after: null, limit: 1 })
     this.activity.start(this.#clock.monotonicMs(), quotas.length > 0)
     return this.#rates.keyed.load(this.#clock.monotonicMs())
+  }
+
+  get tableBytes(): number {
+    return tableBytesOf(this.#rates, this.activity.sizeAt(this.#clock.monotonicMs()))
   }
 
   /** Whether this member is still waiting for its first full sync of per-key buckets. */

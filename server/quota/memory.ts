@@ -1,4 +1,5 @@
 /** What the quota service is given of the member's heap. `server/member/heap-budgets.ts` divides the heap. */
+import type { SpecEpoch } from './keyed/store/spec-epoch.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 
 /** Room in a memory budget that others use too. */
@@ -21,3 +22,19 @@ export const QUOTA_CACHE_SIZES = {
 } as const
 
 export type QuotaCacheSizes = { readonly [Name in keyof typeof QUOTA_CACHE_SIZES]: number }
+
+interface Tables {
+  readonly shared: { readonly accounts: { readonly size: number } }
+  readonly keyed: { readonly buckets: { readonly tables: Iterable<{ readonly latest: SpecEpoch }> } }
+}
+
+/**
+ * The heap that a member keeps for the quotas in use, of which `counted` have recent counts. It is read periodically, so
+ * a take pays nothing for it. No take is rejected for it either: the budget for the state limits the number of quotas.
+ */
+export function tableBytesOf({ shared, keyed }: Tables, counted: number): number {
+  let bytes = shared.accounts.size * L.accountBytes + counted * L.activityBytes
+  for (const { latest } of keyed.buckets.tables)
+    bytes += L.bucketTableBytes + (latest.plans.length - 1) * latest.width * L.planRateBytes
+  return bytes
+}

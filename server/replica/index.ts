@@ -5,6 +5,7 @@ export {
   type DrawResult,
   digestOf,
   type Fingerprint,
+  poolMapBytes,
   type Revocation,
   tokensBefore,
   tokensLeft,

@@ -16,6 +16,9 @@ const DRAIN_POLL_MS = 5
 /** How long a stopping member waits to return its unspent quota tokens. */
 const QUOTA_RETURN_TIMEOUT_MS = 1_000
 
+/** The most of the budget for clients that quotas in use can take. They need more only if `--state-bytes` is raised. */
+export const QUOTA_TABLES_SHARE_MAX = 3 / 4
+
 export interface ServicesSettings {
   /** Maximum number of buckets across all per-key quotas. */
   readonly quotaKeysMax?: number | undefined
@@ -23,7 +26,7 @@ export interface ServicesSettings {
   readonly quotaMemory?: Pick<QuotasOptions, 'takeBytesMax' | 'caches'> | undefined
   /** Clients may use this much beyond their own budget, less the size of the state and the usage. */
   readonly lendableBytes?: number | undefined
-  /** Overrides. A server sets only `clientBytesMax`. */
+  /** Overrides. A server sets only `clientBytesMax` and `deckBytesMax`. */
   readonly intakeLimits?: Partial<IntakeLimits> | undefined
   readonly publishLimits?: Partial<PublishLimits> | undefined
   readonly sessionLimits?: Partial<SessionLimits> | undefined
@@ -51,10 +54,8 @@ export class Services {
     const { replica, clock, random, telemetry, disk, quotaKeysMax, intakeLimits = {}, publishLimits = {} } = options
     const shared = { replica, clock, random, telemetry }
     this.#options = options
-    const { lendableBytes = 0 } = options
-    const memory = new ClientMemory(
-      intakeLimits.clientBytesMax ?? INTAKE_LIMITS.clientBytesMax,
-      () => lendableBytes && Math.max(0, lendableBytes - replica.state.stateBytes - replica.state.usageSize.bytes),
+    const memory = new ClientMemory(intakeLimits.clientBytesMax ?? INTAKE_LIMITS.clientBytesMax, () =>
+      this.#extraClientBytes(),
     )
     this.quotas = createQuotas({
       ...shared,
@@ -65,7 +66,7 @@ export class Services {
       ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }),
     })
     replica.awaitsKeys = () => this.quotas.awaitsKeys
-    this.publisher = createPublisher({ ...shared, limits: publishLimits })
+    this.publisher = createPublisher({ ...shared, memory: memory.sharedFor(USE.watch), limits: publishLimits })
     this.intake = createIntake({ ...shared, quotas: this.quotas, memory, limits: intakeLimits })
   }
 
@@ -96,6 +97,13 @@ export class Services {
     this.intake.close()
     this.publisher.close()
     await this.quotas.close(this.#options.clock.monotonicMs() + QUOTA_RETURN_TIMEOUT_MS)
+  }
+
+  /** The unused room of the state and the usage, less what this member keeps for the quotas in use. */
+  #extraClientBytes(): number {
+    const { lendableBytes = 0, replica } = this.#options
+    const loan = lendableBytes && Math.max(0, lendableBytes - replica.state.stateBytes - replica.state.usageSize.bytes)
+    return loan - Math.min(this.quotas.tableBytes, QUOTA_TABLES_SHARE_MAX * this.intake.memory.ownBytes)
   }
 
   async #closeSessions(sessions: Sessions): Promise<void> {

@@ -9,7 +9,7 @@ export const SESSION_LIMITS = {
   ...SLOW_CLIENT_LIMITS,
   /** Interval of the checks for late handshakes and slow readers. */
   tickMs: 1_000,
-  /** Interval of the check whether this member can serve. */
+  /** Interval of the checks whether this member can serve, and whether its clients fit their memory budget. */
   pollMs: 100,
   /** A deposed leader that learns of no other leader for this long sends its clients elsewhere. */
   awayAfterMs: 100,

@@ -12,6 +12,7 @@ import {
   encodeWelcome,
   type Hello,
   LIMITS,
+  OP,
   ProtocolError,
   type Push,
   type RequestReader,
@@ -26,6 +27,7 @@ import {
   MemoryAccount,
   type ReplySink,
   RequestDispatcher,
+  type Sheddable,
   USE,
 } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -46,7 +48,7 @@ interface SessionContext extends WatchContext {
   unregister(session: Session): void
 }
 
-export class Session implements SocketHandle, ReplySink, SlowReader {
+export class Session implements SocketHandle, ReplySink, SlowReader, Sheddable {
   readonly #context: SessionContext
   readonly #socket: Socket
   readonly #watches: SessionWatches
@@ -78,7 +80,7 @@ export class Session implements SocketHandle, ReplySink, SlowReader {
     this.#context = context
     this.#socket = socket
     this.openedMs = openedMs
-    this.#memory = new MemoryAccount(context.intake.memory)
+    this.#memory = new MemoryAccount(context.intake.memory, this)
     this.#memory.add(USE.connection, CLIENT_BYTES.session)
     this.#watches = new SessionWatches(context, this)
     this.#rejectionBatcher = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
@@ -87,6 +89,16 @@ export class Session implements SocketHandle, ReplySink, SlowReader {
   /** Whether an acquire or a take of this session is waiting in a queue. */
   get hasWaiters(): boolean {
     return (this.#dispatcher?.waiting ?? 0) > 0
+  }
+
+  get heldCount(): number {
+    return (this.#dispatcher?.waiting ?? 0) + this.#watches.count
+  }
+
+  /** Skips the closing handshake, which would keep the connection's memory for as long as the client takes. */
+  shed(detail: string): void {
+    this.#socket.send(encodeRefused(ERRORS.OVERLOADED.wire, detail))
+    this.disconnect()
   }
 
   /** Stops serving the waiters of a client that has gone silent. If it is alive, it sends their requests again. */
@@ -257,6 +269,7 @@ export class Session implements SocketHandle, ReplySink, SlowReader {
     this.#rejectionBatcher.beforeFrame()
     const startMs = clock.monotonicMs()
     while (reader.next()) {
+      if (reader.op === OP.acquire || reader.op === OP.renew) this.#memory.holdsLeases = true
       if (isWatchOp(reader.op)) this.#watches.dispatch(reader)
       else dispatcher.dispatch(reader)
     }

@@ -186,9 +186,17 @@ export class Sessions {
 
   #poll(): void {
     this.#welcome = null
+    this.#resizeMemory()
     if (this.replica.state.access.version !== this.#accessVersion) this.#reauthorize()
     if (!this.intake.draining) this.#goAway.poll(this.clock.monotonicMs())
     if (this.replica.unreadyCause === 'removed') for (const session of [...this.#open]) rejectAsRemoved(session)
+  }
+
+  #resizeMemory(): void {
+    const { memory } = this.intake
+    const count = memory.resize()
+    if (count === 0) return
+    this.telemetry.log('warn', 'clients disconnected to free memory', { count, budgetBytes: memory.bytesMax })
   }
 
   /** Sessions first: a closed session's watches resume when the client reconnects, instead of ending with an error. */

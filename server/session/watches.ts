@@ -86,6 +86,10 @@ export class SessionWatches {
     this.#session = session
   }
 
+  get count(): number {
+    return this.#open.size + this.#pending.size
+  }
+
   /** Handles a watch or unwatch. It is answered immediately, unless this member must first catch up. */
   dispatch(request: RequestReader): void {
     const { id, attempt } = request
@@ -201,14 +205,14 @@ export class SessionWatches {
   #checkLimits(): void {
     if (this.#context.intake.draining) throw new ProtocolError('SHUTTING_DOWN', 'this member is shutting down')
     const { watchesPerSessionMax } = this.#context.limits
-    if (this.#open.size + this.#pending.size >= watchesPerSessionMax)
+    if (this.count >= watchesPerSessionMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesPerSessionMax} watches on a session`)
     this.#countMemory()
     this.#context.intake.memory.check(USE.watch, CLIENT_BYTES.watch)
   }
 
   #countMemory(): void {
-    const count = this.#open.size + this.#pending.size
+    const { count } = this
     this.#context.intake.memory.add(USE.watch, (count - this.#counted) * CLIENT_BYTES.watch)
     this.#counted = count
   }

@@ -2,7 +2,8 @@
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { CLIENT_BYTES as B, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
-import { type HeapBudgets, heapBudgets, quotaCacheSizes } from '#server/member/heap-budgets.js'
+import { ROW_BYTES } from '#server/machine/heap-bytes.js'
+import { type HeapBudgets, heapBudgets, lendableBytes, quotaCacheSizes } from '#server/member/heap-budgets.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 import { table } from './markdown.js'
@@ -29,24 +30,35 @@ function fitting(fit: number, max: number): string {
   return count(fit >= max ? max : Math.floor(fit / unit) * unit)
 }
 
-const clients =
-  (use: MemoryUse, bytes: number, max: number): Cell =>
-  (budgets) =>
-    fitting((budgets.clients * use.share) / bytes, max)
+/** The cell for the budget for clients as it is with a full state and with an empty one, if those differ. */
+const range =
+  (cell: (clientBytes: number, budgets: HeapBudgets) => string): Cell =>
+  (budgets) => {
+    const ends = [0, lendableBytes(budgets)].map((loan) => cell(budgets.clients + loan, budgets))
+    return [...new Set(ends)].join(' to ')
+  }
+
+const clients = (use: MemoryUse, bytes: number, max: number): Cell =>
+  range((clientBytes) => fitting((clientBytes * use.share) / bytes, max))
 
 const SESSION = B.connection + B.session + NAME_BYTES
 const OPEN_REQUEST = B.connection + B.httpRequest + REQUEST_BYTES
 const TAKE = QUOTA_LIMITS.waitingTakeBytes + 32 * QUOTA_LIMITS.waitingBytesPerChar
+/** A waiter and its idempotency record fill the state before its request fills the budget for clients. */
+const WAITER = ROW_BYTES.waiter + ROW_BYTES.record
 const { connectionsMax, waitingTakesShare } = HTTP_LIMITS
 
 const ROWS: readonly (readonly [string, Cell])[] = [
   ['**state**', size('state')],
   ['**usage**', size('usage')],
-  ['**clients**, which holds any one of:', size('clients')],
+  [
+    '**clients** (from a full state to an empty one), which holds any one of:',
+    range((clients, budgets) => size('clients')({ ...budgets, clients })),
+  ],
   ['sessions', clients(USE.connection, SESSION, SESSION_LIMITS.sessionsMax)],
   ['sessions with TLS', clients(USE.connection, SESSION + B.tls, SESSION_LIMITS.sessionsMax)],
   ['watches', clients(USE.watch, B.watch, SESSION_LIMITS.watchesMax)],
-  ['waiting acquires on sessions', clients(USE.waitingAcquire, B.waitingAcquire, INTAKE_LIMITS.waitingMax)],
+  ['waiting acquires on sessions', ({ state }) => fitting(state / WAITER, INTAKE_LIMITS.waitingMax)],
   ['waiting acquires over HTTP', clients(USE.waitingAcquire, OPEN_REQUEST, connectionsMax)],
   [
     'waiting takes over HTTP',
@@ -54,11 +66,12 @@ const ROWS: readonly (readonly [string, Cell])[] = [
   ],
   [
     'waiting takes on sessions',
-    (budgets) =>
+    range((clientBytes, { takes }) =>
       fitting(
-        (budgets.takes + budgets.clients * USE.waitingTake.share) / TAKE,
+        (takes + clientBytes * USE.waitingTake.share) / TAKE,
         INTAKE_LIMITS.waitingTakesShare * INTAKE_LIMITS.waitingMax,
       ),
+    ),
   ],
   ['**takes**', size('takes')],
   ['**caches**, which hold:', size('caches')],

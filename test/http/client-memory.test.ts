@@ -2,7 +2,8 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { encodeRequest, errorOfWire, OK, OP, OPERATIONS, QUEUED, type Reply, TAKE } from '@leasehold/protocol'
-import { CLIENT_BYTES, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
+import { CLIENT_BYTES, ClientMemory, MemoryAccount, type MemoryUse, USE } from '#server/intake/client-memory.js'
+import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { SendBuffers } from '#server/session/send-buffers.js'
 import t, { type Test } from '#tap'
 import { type AppSetup, memoryReplica, serve } from '../support/member.js'
@@ -250,8 +251,86 @@ t.test('a client that does not read its responses is disconnected at the budget 
 t.test('clients borrow the room that the state leaves, until it grows', async (t) => {
   const { memory, call, fillUpTo } = await start(t, { lendableBytes: 262_144 })
   fillUpTo(USE.watch)
-  t.ok(memory.admits(USE.watch, 65_536))
+  await until(() => memory.admits(USE.watch, 65_536))
   for (let at = 0; at < 200; at++)
     await call('PUT', `/v1/leases/l${at}`, { holder: 'h', ttlMs: HOUR_MS, meta: 'm'.repeat(1_000) })
-  t.strictSame([memory.bytesMax, memory.admits(USE.watch, 65_536)], [BUDGET, false])
+  await until(() => memory.bytesMax === BUDGET)
+  t.notOk(memory.admits(USE.watch, 65_536))
+})
+
+t.test('quotas in use take room from clients, until they are deleted', async (t) => {
+  const { memory, call } = await start(t)
+  const bandwidths = [{ tokens: 9, perMs: HOUR_MS }]
+  await call('PUT', '/v1/quotas/shared', { bandwidths })
+  await call('PUT', '/v1/quotas/keyed', { bandwidths, perKey: true, plans: { pro: { bandwidths } } })
+  memory.resize()
+  t.equal(memory.bytesMax, BUDGET)
+  await call('POST', '/v1/quotas/shared/take', {})
+  await call('POST', '/v1/quotas/keyed/take', { key: 'k' })
+  memory.resize()
+  const { accountBytes, bucketTableBytes, planRateBytes, activityBytes } = QUOTA_LIMITS
+  t.equal(BUDGET - memory.bytesMax, accountBytes + bucketTableBytes + planRateBytes + 2 * activityBytes)
+  await call('DELETE', '/v1/quotas/keyed')
+  await until(() => BUDGET - memory.bytesMax === accountBytes + 2 * activityBytes)
+})
+
+t.test('a budget that shrinks sheds heavy clients, then those without leases, and the newest first', async (t) => {
+  let loan = BUDGET
+  const memory = new ClientMemory(BUDGET, () => loan)
+  const shed: string[] = []
+  const connect = (name: string, heldCount: number, holdsLeases: boolean) => {
+    const account = new MemoryAccount(memory, { heldCount, shed: () => shed.push(name) })
+    account.add(USE.connection, BUDGET / 4)
+    account.holdsLeases = holdsLeases
+  }
+  connect('heavy holder', 256, true)
+  connect('old', 255, false)
+  connect('holder', 0, true)
+  connect('new', 0, false)
+  connect('new holder', 0, true)
+  t.equal(memory.resize(), 0)
+  loan = BUDGET / 4
+  t.strictSame([memory.resize(), shed], [1, ['heavy holder']])
+  loan = -BUDGET / 4
+  t.strictSame([memory.resize(), shed.slice(1), memory.bytes], [2, ['new', 'old'], BUDGET / 2])
+  t.equal(memory.resize(), 0)
+})
+
+t.test('lease holders are shed last, and not for memory that no client holds', async (t) => {
+  const memory = new ClientMemory(BUDGET)
+  const bytes = CLIENT_BYTES.connection + CLIENT_BYTES.session
+  const open = new Set<number>()
+  for (let n = 0; n < BUDGET / bytes; n++) {
+    const account = new MemoryAccount(memory, { shed: () => open.delete(n) })
+    account.add(USE.connection, bytes)
+    account.add(USE.renewal, 0)
+    open.add(n)
+  }
+  memory.resize()
+  t.ok(memory.bytes < (1 - USE.renewal.share) * BUDGET && memory.bytes > USE.waitingAcquire.share * BUDGET)
+  memory.add(USE.waitingTake, BUDGET)
+  memory.resize()
+  t.strictSame([...open], [...Array(Math.floor((BUDGET * 3) / 16 / bytes)).keys()])
+})
+
+t.test('when the state needs its room, idle connections are closed, and a lease holder stays', async (t) => {
+  const { memory, port, session, telemetry } = await start(t, { lendableBytes: BUDGET })
+  const [oldest, idle] = [await session('1'), await session('2')]
+  const socket = connect(port, '127.0.0.1').on('error', () => {})
+  t.teardown(() => socket.destroy())
+  await until(() => memory.owners.size === 3)
+  const holder = await session('3')
+  const acquire = (n: number) => {
+    const fields = [n, n, holder.welcome.clusterMs, `l${n}`, 'h', HOUR_MS, 0, 0, 0, 'm'.repeat(1_000)]
+    return holder.send(OP.acquire, fields).last
+  }
+  await acquire(1)
+  await until(() => memory.bytesMax > BUDGET)
+  // Stands in for other clients, up to just below the level at which shedding starts.
+  memory.add(USE.connection, (1 - USE.renewal.share) * memory.bytesMax - memory.bytes - 32_768)
+  t.equal(memory.resize(), 0)
+  for (let n = 2; n < 40; n++) await acquire(n)
+  await until(() => !oldest.open && !idle.open && socket.destroyed)
+  t.ok(holder.open)
+  t.ok(telemetry.logs.some(({ event }) => event === 'clients disconnected to free memory'))
 })

@@ -1,6 +1,7 @@
 /** How a member schedules lease searches, in virtual time. */
 import { Rights } from '@leasehold/protocol'
 import { AuthContext } from '#server/intake/auth-context.js'
+import { CLIENT_BYTES, ClientMemory } from '#server/intake/client-memory.js'
 import { LeaseSearches, type SearchQuery } from '#server/intake/lease-searches.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
 import t from '#tap'
@@ -10,7 +11,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 const QUERY: SearchQuery = { prefix: '', holder: '', waiting: false, order: 'age', after: null, limit: 1 }
 
 /** A search by holder takes 100 ms, so one may start every 2 s. */
-function setUp() {
+function setUp(clientBytes = 2 ** 30) {
   const d = new Driver()
   d.at(10_000, ...Array.from({ length: 45 }, (_, at) => acquire(`n${at}`, 'h')))
   const clock = new VirtualClock()
@@ -29,15 +30,23 @@ function setUp() {
   }
   const replica = { state: d.machine }
   const limits = { ...INTAKE_LIMITS, searchSliceRows: 22, searchBurstMs: 0, searchesQueuedMax: 5 }
-  const searches = new LeaseSearches(replica, clock, limits)
+  const memory = new ClientMemory(clientBytes)
+  const searches = new LeaseSearches(replica, clock, limits, memory)
   const auth = new AuthContext(replica, 'p')
   const find = (more: Partial<SearchQuery>) =>
     searches.find(auth, { ...QUERY, ...more }).then(
       ({ found }) => found.map(({ name }) => name).join(),
       ({ code }) => code,
     )
-  return { d, clock, counts, auth, find }
+  return { d, clock, counts, auth, find, memory }
 }
+
+t.test('each request that waits for a search is in the memory budget until the search ends', async (t) => {
+  const { clock, find, memory } = setUp(8 * CLIENT_BYTES.search)
+  const all = Promise.all(Array.from({ length: 5 }, () => find({ holder: 'x' })))
+  await clock.settle()
+  t.strictSame([await all, memory.bytes], [['', '', '', 'OVERLOADED', 'OVERLOADED'], 0])
+})
 
 t.test('equal searches share a scan, and a short one does not wait', async (t) => {
   const { clock, counts, find } = setUp()

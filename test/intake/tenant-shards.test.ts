@@ -70,7 +70,7 @@ t.test('isolated shards are returned as stored, and a missing pool or shard is a
 
 t.test('only the decks of the most recent pools are cached', async (t) => {
   const state = new State()
-  const shards = new TenantShards({ state })
+  const shards = new TenantShards({ state }, 262_144)
   const names = Array.from({ length: 65 }, (_, i) => `p${i}`)
   for (const name of names) state.maps.set(name, poolMap({ name }))
   for (const name of names) shards.find({ name, tenant: 'x' })
@@ -78,6 +78,17 @@ t.test('only the decks of the most recent pools are cached', async (t) => {
   t.equal(state.mapReads, 65)
   shards.find({ name: 'p0', tenant: 'x' })
   t.equal(state.mapReads, 66)
+})
+
+t.test('a pool that exceeds the cache keeps its map, and only the deck that was needed last', async (t) => {
+  const state = new State()
+  const sizes = new Map([['x', { size: 7, earlier: NO_PEAK }]])
+  state.maps.set('ingest', poolMap({ spec: { sizedTenantsMax: 1 }, sizes }))
+  const shards = new TenantShards({ state }, 1)
+  const sizeOf = (tenant: string) => shards.find({ name: 'ingest', tenant }).workers.length
+  sizeOf('x')
+  const { bytes } = shards
+  t.strictSame([sizeOf('y'), sizeOf('x'), shards.bytes, state.mapReads], [4, 7, bytes, 1])
 })
 
 t.test('a member deals a tenant its stored size', async (t) => {

@@ -5,7 +5,7 @@
  *     TAP_TIMEOUT=0 node test/dist/member/heap-budgets.soak.js sessions 'everything at once'
  */
 import { GRANTED, OK, OP } from '@leasehold/protocol'
-import { HEAP, type HeapBudgets, heapBudgets } from '#server/member/heap-budgets.js'
+import { HEAP, type HeapBudgets, heapBudgets, lendableBytes } from '#server/member/heap-budgets.js'
 import t from '#tap'
 import { budgetTable } from '../docs/budgets.js'
 import type { RawSession } from '../support/raw-session.js'
@@ -15,8 +15,8 @@ import { HEAP_MIB, SmallHeapServer } from './heap/small-heap.js'
 
 const MIB = 1_048_576
 const BUDGETS = heapBudgets(HEAP_MIB * MIB)
-/** A quota that is in use has an account or a bucket table, and counts. Only the number of quotas limits them. */
-const QUOTA_TABLE_BYTES = 3_072
+/** The budget for clients while the state and the usage are empty, and no quota is in use. */
+const CLIENT_BYTES_MAX = BUDGETS.clients + lendableBytes(BUDGETS)
 
 interface Case {
   readonly fill: fills.Fill
@@ -27,8 +27,6 @@ interface Case {
   /** New clients cannot connect, or cannot acquire. */
   readonly blocks?: 'connections' | 'acquires'
   readonly tls?: boolean
-  /** For each one accepted, the heap that is in no budget. */
-  readonly extraBytes?: number
 }
 
 const limit = (detail: RegExp) => ({ code: 'LIMIT_REACHED', detail })
@@ -45,6 +43,12 @@ const state = (fill: fills.Fill): Case => ({
   uses: ['state'],
   rejection: limit(/state has reached its memory budget/),
   blocks: 'acquires',
+})
+const quotas = (fill: fills.Fill): Case => ({ ...state(fill), uses: ['state', 'clients', 'caches'] })
+const shed = (fill: fills.Fill): Case => ({
+  ...state(fills.beforeTheState(fill)),
+  uses: ['state', 'usage', 'clients', 'takes', 'caches'],
+  blocks: 'connections',
 })
 
 const everything: fills.Fill = async (server) => {
@@ -85,13 +89,30 @@ const CASES: Readonly<Record<string, Case>> = {
   'key caches': { fill: fills.keyCaches, uses: ['caches'], rejection: null },
   allotments: { fill: fills.allotments, uses: ['clients'], rejection: limit(/too many client allotments/) },
   leases: state(fills.leases),
-  'per-key quotas': { ...state(fills.keyQuotas), extraBytes: QUOTA_TABLE_BYTES },
-  'shared quotas': { ...state(fills.sharedQuotas), extraBytes: QUOTA_TABLE_BYTES },
+  'per-key quotas': quotas(fills.keyQuotas),
+  'quotas with plans': quotas(fills.planQuotas),
+  'shared quotas': quotas(fills.sharedQuotas),
+  'published pools': { ...clients(fills.publishedPools, 'watches'), uses: ['clients', 'state'] },
+  decks: { fill: fills.decks, uses: ['state', 'caches'], rejection: null },
+  searches: {
+    fill: fills.searches,
+    uses: ['clients', 'state'],
+    rejection: { ...noRoomFor('takes and reads'), code: 'OVERLOADED' },
+  },
+  pages: { fill: fills.pages, uses: ['state'], rejection: null },
+  'blast radius': {
+    fill: fills.blastRadius,
+    uses: ['state'],
+    rejection: { ...noRoomFor('takes and reads'), code: 'OVERLOADED' },
+  },
   usage: {
     fill: fills.usage,
     uses: ['usage', 'caches'],
     rejection: limit(/usage of allowances has reached its memory budget/),
   },
+  'sessions, then state': shed(fills.sessions),
+  'HTTP takes, then state': shed(fills.httpTakes),
+  'key takes, then state': shed(fills.keyTakes),
   'everything at once': { ...connections(everything), uses: ['state', 'usage', 'clients', 'takes', 'caches'] },
 }
 
@@ -108,7 +129,7 @@ const selected = process.argv.slice(2)
 for (const name of selected) if (!(name in CASES)) throw new Error(`there is no case "${name}": ${Object.keys(CASES)}`)
 for (const line of budgetTable().split('\n')) t.comment(line)
 
-for (const [name, { fill, uses, rejection, blocks, tls = false, extraBytes = 0 }] of Object.entries(CASES)) {
+for (const [name, { fill, uses, rejection, blocks, tls = false }] of Object.entries(CASES)) {
   if (selected.length > 0 && !selected.includes(name)) continue
   t.test(name, { timeout: 600_000 }, async (t) => {
     const server = await SmallHeapServer.start(t, tls)
@@ -131,13 +152,23 @@ for (const [name, { fill, uses, rejection, blocks, tls = false, extraBytes = 0 }
     t.match(filled.rejection, rejection, `rejected after ${filled.count}`)
     const full = await server.memory()
     const grown = full.heap - idle.heap
-    const counted = (await server.gauge('client_bytes')) + (await server.gauge('state_bytes'))
+    const [clientBytes, clientBytesMax] = [
+      await server.gauge('client_bytes'),
+      await server.gauge('client_budget_bytes'),
+    ]
+    // The budget for clients has shrunk by the size of the state, the usage and the quotas in use.
+    const counted = clientBytes + CLIENT_BYTES_MAX - clientBytesMax
     t.comment(
       `${filled.count} accepted; heap ${mib(idle.heap)} idle, ${mib(full.heap)} full, ` +
         `${Math.round(grown / filled.count)} bytes each; clients and state estimated at ${mib(counted)}`,
     )
-    const allowed = uses.reduce((sum, budget) => sum + BUDGETS[budget], HEAP.fixedBytes + filled.count * extraBytes)
+    const loan = uses.includes('clients') ? (['state', 'usage'] as const) : []
+    const sumOf = (names: Iterable<keyof HeapBudgets>) => [...names].reduce((sum, name) => sum + BUDGETS[name], 0)
+    const allowed = HEAP.fixedBytes + sumOf(new Set([...uses, ...loan]))
     t.ok(full.heap <= allowed, `the heap is within ${mib(allowed)}`)
+    const estimated = HEAP.fixedBytes + counted + sumOf(uses.filter((name) => name === 'takes' || name === 'caches'))
+    t.ok(full.heap <= estimated, `and within the member's estimate of ${mib(estimated)}`)
+    t.ok(clientBytes <= clientBytesMax, 'clients are within their budget')
     if (uses.includes('sendBuffers'))
       t.ok(full.buffers - idle.buffers <= 2 * BUDGETS.sendBuffers, `${mib(full.buffers)} of buffers, with the log`)
 

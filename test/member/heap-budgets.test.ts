@@ -63,11 +63,14 @@ t.test('from 512 MiB on, each documented maximum fits', async (t) => {
   }
 })
 
-t.test(
-  'with 512 MiB, the maximum of sessions over TLS fits beside a small state, and a small heap lends nothing',
-  async (t) => {
-    const memory = new ClientMemory(heapBudgets(512 * MIB).clients, () => lendableBytes(512 * MIB) - 50 * MIB)
-    t.ok(memory.admits(USE.connection, SESSION_LIMITS.sessionsMax * (B.connection + B.tls + B.session + 128)))
-    t.strictSame([lendableBytes(96 * MIB), lendableBytes(511 * MIB), lendableBytes(4_096 * MIB)], [0, 0, 0])
-  },
-)
+t.test('beside a small state, clients get most of what 0.4.0 held', async (t) => {
+  const sessionsOf = (heapMib: number, stateMib: number, bytes: number): number => {
+    const budgets = heapBudgets(heapMib * MIB)
+    const memory = new ClientMemory(budgets.clients, () => lendableBytes(budgets) - stateMib * MIB)
+    memory.resize()
+    return Math.floor((USE.connection.share * memory.bytesMax) / bytes)
+  }
+  const session = B.connection + B.session + 128
+  t.ok(sessionsOf(512, 100, session + B.tls) >= SESSION_LIMITS.sessionsMax)
+  t.ok(sessionsOf(96, 0, session) >= 4_000)
+})

@@ -10,6 +10,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } from '@leasehold/server/publish'
+import { ClientMemory, USE } from '#server/intake/client-memory.js'
 import t, { type Test } from '#tap'
 import { EmptyState } from '../support/empty-state.js'
 import { poolMap, worker, workers } from '../support/pool-maps.js'
@@ -48,19 +49,68 @@ class Reader implements PoolReader {
 }
 
 function setup(t: Test, map: PoolMap | null = poolMap(), limits: Partial<PublishLimits> = {}) {
+  const memory = new ClientMemory(2 ** 20)
   const clock = new VirtualClock()
   const telemetry = new RecordingTelemetry()
   const pools = { map }
   const state = new EmptyState()
   state.poolMap = (name) => (pools.map?.name === name ? { ...pools.map, clusterMs: clock.monotonicMs() } : null)
-  const publisher = createPublisher({ replica: { state }, clock, telemetry, limits })
+  const publisher = createPublisher({
+    replica: { state },
+    clock,
+    telemetry,
+    memory: memory.sharedFor(USE.watch),
+    limits,
+  })
   t.teardown(() => publisher.close())
   const watch = (phase = 0) => {
     const reader = new Reader(clock)
     return { reader, ...publisher.watch('ingest', phase, reader) }
   }
-  return { clock, telemetry, pools, publisher, watch }
+  return { clock, telemetry, pools, publisher, watch, memory }
 }
+
+t.test('a published pool is in the memory budget until its last watch ends', async (t) => {
+  const { watch, memory } = setup(t)
+  const first = watch()
+  const { bytes } = memory
+  t.ok(bytes > first.reader.bytes)
+  const free = memory.reserve(USE.watch, USE.watch.share * memory.bytesMax - bytes)
+  const second = watch()
+  first.close()
+  second.close()
+  memory.add(USE.watch, 1)
+  t.throws(watch, { code: 'LIMIT_REACHED', message: /no room for more watches/ })
+  free()
+  t.equal(memory.bytes, 1)
+})
+
+t.test(
+  'without room, a changing pool keeps two versions of its map, and every watcher still gets new ones',
+  async (t) => {
+    const { clock, pools, watch, memory } = setup(t)
+    const readers = Array.from({ length: 10 }, (_, n) => watch(20 * n).reader)
+    const latestVersions = () => new Set(readers.map((one) => decodeMap(one.of(FRAME_KIND.map).at(-1)!).map.version))
+    const change = (seconds: number, each: () => void = () => {}) => {
+      for (let n = 0; n < seconds; n++) {
+        pools.map = poolMap({ version: pools.map!.version + 1 })
+        clock.advance(1_000)
+        each()
+      }
+    }
+    const oneVersion = memory.bytes
+    change(12)
+    t.equal(latestVersions().size, 10)
+    t.ok(memory.bytes > 5 * oneVersion)
+    memory.add(USE.watch, memory.bytesMax)
+    change(12)
+    const counts = new Set<number>()
+    change(30, () => counts.add(latestVersions().size))
+    t.equal(Math.max(...counts), 2)
+    t.ok(Math.min(...latestVersions()) >= pools.map!.version - 21)
+    t.ok(memory.bytes - memory.bytesMax < 2 * oneVersion)
+  },
+)
 
 t.test('a new watcher gets the map and states immediately, from buffers that all watchers share', async (t) => {
   const { clock, pools, watch } = setup(t)

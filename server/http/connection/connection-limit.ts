@@ -79,7 +79,7 @@ export class ConnectionLimit {
     const hasRoom = this.#memory.admits(USE.connection, CLIENT_BYTES.connection)
     const group = hasRoom && this.#withinLimit.size < this.#limits.connectionsMax ? this.#withinLimit : this.#overLimit
     if (!hasRoom) this.#lackedMemory.add(socket)
-    const account = new MemoryAccount(this.#memory)
+    const account = new MemoryAccount(this.#memory, { shed: () => socket.destroy() })
     account.add(USE.connection, CLIENT_BYTES.connection)
     group.set(socket, account)
     socket.on('close', () => {

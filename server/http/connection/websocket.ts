@@ -76,6 +76,7 @@ function onSocketError({ telemetry }: Context, socket: WebSocket, { message }: E
 function releaseRequest(socket: WebSocket, request: FastifyRequest): void {
   unusedResponses.get(request)?.detachSocket(request.raw.socket)
   socket.removeAllListeners('error')
+  request.charge?.account.disown()
   endRequestMemory(request)
 }
 

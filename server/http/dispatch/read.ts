@@ -1,5 +1,5 @@
 /** Serves HTTP reads: admission control first, then the read barrier, then the applied state. */
-import { type Op, ProtocolError } from '@leasehold/protocol'
+import { OP, type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { authorizeRoute } from '../request/authenticate.js'
@@ -29,6 +29,8 @@ export async function readState<T>(
   intake.inFlight++
   try {
     if (options.barrier) await replica.readBarrier()
+    // Reads that share a barrier would otherwise all build their pages before the first is sent.
+    if (span.op !== OP.get) await new Promise<void>((resolve) => clock.soon(resolve))
     // Authorize again, against the state that is about to be read.
     authorizeRoute(request)
     return await read()

@@ -16,6 +16,7 @@ import {
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { lossRows, overlapRows, ShardStats, syntheticTenants, toRows } from '../../forecast/index.js'
+import { poolMapBytes, USE } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { sendOk } from '../request/content-negotiation.js'
 import type { Body } from '../schemas/bodies.js'
@@ -47,6 +48,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       const lost = await resolveLostWorkers(context, request, map)
       const stats = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
       const affected: Affected[] = []
+      const free = context.intake.memory.reserve(USE.query, 2 * poolMapBytes(map))
       await visitShards(context, map, sample, (tenant, members) => {
         // The tenant that causes the loss does not count as a victim.
         if (tenant === request.query.tenant) return
@@ -54,7 +56,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
         if (map.spec.class !== 'isolated') return
         const left = members.filter((member) => !lost.has(member)).length
         if (left < members.length) affected.push({ tenant, lost: members.length - left, left })
-      })
+      }).finally(free)
       return sendOk(request, reply, blastRadiusBody(map, lost, stats, affected))
     },
   )

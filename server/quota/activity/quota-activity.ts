@@ -63,6 +63,12 @@ export class QuotaActivity {
     this.#hash = new KeyHash(secret)
   }
 
+  /** The number of quotas that have counts. */
+  sizeAt(nowMs: number): number {
+    this.#advance(nowMs)
+    return this.#quotas.size
+  }
+
   /**
    * Counts a take by its decision. An admission counts for each item, and a denial for the item that caused it.
    * A `check` counts only if it is denied, because its caller then rejects a request without a take. A denial does not

@@ -81,6 +81,10 @@ export class KeyedLimiter {
     if (found) this.#sync.start(nowMs)
   }
 
+  get buckets(): BucketStore {
+    return this.#accounts.buckets
+  }
+
   /** Since `load`, this member has not had a full sync of the buckets, and still expects one. */
   get awaitsSync(): boolean {
     return this.#firstSync.pending

@@ -11,6 +11,10 @@ export class Accounts {
     this.#replica = replica
   }
 
+  get size(): number {
+    return this.#byName.size
+  }
+
   /** Returns the account of an existing quota, creating it or updating it to the current spec as needed. */
   open(name: string, nowMs: number): Account {
     const { state } = this.#replica

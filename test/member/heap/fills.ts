@@ -1,4 +1,5 @@
 /** For each table and queue that a caller can grow, a function that fills it with the largest inputs. */
+import type { Socket } from 'node:net'
 import { encodeRequest, LIMITS, OP, OPERATIONS, type Op, TAKE } from '@leasehold/protocol'
 import type { RawSession } from '../../support/raw-session.js'
 import { waitFor } from '../../support/until.js'
@@ -185,27 +186,42 @@ export const allowanceTakes = waitingTakes(
   longText,
 )
 
-export const leases: Fill = async (server) => {
-  const session = await server.session()
-  return repeat(256, (n) => first(session, OP.acquire, acquireFields(session, n + 1, longName(n), 0, META)))
+const leasesOn = (session: RawSession): Promise<Filled> =>
+  repeat(256, (n) => first(session, OP.acquire, acquireFields(session, n + 1, longName(n), 0, META)))
+
+export const leases: Fill = async (server) => leasesOn(await server.session())
+
+const createAllowance = (server: SmallHeapServer): Promise<string> =>
+  createQuota(server, 'usage', { perKey: true, allowances: [{ tokens: 9, per: 'month' }] })
+
+const usageOn = (session: RawSession, quota: string): Promise<Filled> =>
+  repeat(256, (n) => first(session, OP.take, takeFields(quota, longText(n))))
+
+export const usage: Fill = async (server) => usageOn(await server.session(), await createAllowance(server))
+
+/** Clients borrow the room of the state and the usage, which then need it. */
+export function beforeTheState(fill: Fill): Fill {
+  return async (server) => {
+    const quota = await createAllowance(server)
+    const session = await server.session()
+    await fill(server)
+    const filled = await leasesOn(session)
+    await usageOn(session, quota)
+    await server.process.waitForOutput('clients disconnected to free memory')
+    return filled
+  }
 }
 
-export const usage: Fill = async (server) => {
-  const quota = await createQuota(server, 'usage', { perKey: true, allowances: [{ tokens: 9, per: 'month' }] })
-  const session = await server.session()
-  return repeat(256, (n) => first(session, OP.take, takeFields(quota, longText(n))))
-}
-
-/** Each quota is used, so that the member has its tables: buckets of many keys, or an account and an allotment. */
-function quotasOf(perKey: boolean): Fill {
+/** Each quota is used, so that the member has its bucket table or its account. Short names let the most of them fit. */
+function quotasOf(perKey: boolean, more: object = {}): Fill {
   return async (server) => {
     const session = await server.session()
-    const spec = { parent: null, perKey, bandwidths: [{ tokens: 9, perMs: HOUR_MS }] }
+    const spec = { parent: null, perKey, bandwidths: [{ tokens: 9, perMs: HOUR_MS }], ...more }
     return repeat(32, async (n) => {
-      const quota = longName(`${perKey}${n}`)
+      const quota = `q${n}`
       const rejection = problemOf(await server.call(`PUT /v1/quotas/${quota}`, spec))
       if (rejection !== null) return rejection
-      const keys = perKey ? Array.from({ length: 8 }, (_, key) => `${key}`) : [null]
+      const keys = perKey ? ['a', 'b'] : [null]
       await Promise.all(keys.map((key) => first(session, OP.take, takeFields(quota, key))))
       return null
     })
@@ -214,6 +230,100 @@ function quotasOf(perKey: boolean): Fill {
 
 export const keyQuotas = quotasOf(true)
 export const sharedQuotas = quotasOf(false)
+
+const PLAN = { bandwidths: [1, 2, 3, 4].map((hours) => ({ tokens: 9 * hours - hours + 1, perMs: hours * HOUR_MS })) }
+export const planQuotas = quotasOf(true, {
+  plans: Object.fromEntries(Array.from({ length: LIMITS.quotaPlansMax }, (_, n) => [`p${n}`, PLAN])),
+})
+
+/** Calls `PUT` for the path of each number below `count`. */
+async function putAll(server: SmallHeapServer, count: number, put: (n: number) => [string, object]): Promise<void> {
+  for (let from = 0; from < count; from += 32)
+    await Promise.all(Array.from({ length: Math.min(32, count - from) }, (_, at) => server.put(...put(from + at))))
+}
+
+async function createPool(server: SmallHeapServer, name: string, workers: number, spec: object): Promise<void> {
+  const path = `/v1/pools/${name}`
+  await server.put(path, { settleMs: 0, ...spec })
+  const zoneOf = (n: number): string => `z${n % LIMITS.zonesPerPoolMax}`
+  await putAll(server, workers, (n) => [`${path}/workers/w${n}`, { zone: zoneOf(n), ttlMs: HOUR_MS }])
+}
+
+/** Each has a watcher, and the frames of a large pool. */
+export const publishedPools: Fill = async (server) => {
+  let session: Promise<RawSession>
+  return repeat(8, async (n) => {
+    if (n % 64 === 0) session = server.session()
+    const watcher = session
+    await createPool(server, `p${n}`, 16, { workersMax: LIMITS.poolWorkersMax })
+    return first(await watcher, OP.poolWatch, [`p${n}`])
+  })
+}
+
+/** Pools with the most zones, and a tenant of each shard size. The decks are a cache, so nothing is rejected. */
+export const decks: Fill = async (server) => {
+  const session = await server.session()
+  const [pools, sizes] = [12, LIMITS.shardSizeMax]
+  for (let pool = 0; pool < pools; pool++) {
+    await createPool(server, `p${pool}`, sizes, { sizedTenantsMax: sizes })
+    await putAll(server, sizes, (n) => [`/v1/pools/p${pool}/sizes/t${n}`, { size: n + 1 }])
+  }
+  return repeat(
+    pools,
+    (n) => first(session, OP.shardGet, [`p${n % pools}`, `t${Math.floor(n / pools)}`]),
+    pools * sizes,
+  )
+}
+
+async function shortLeases(server: SmallHeapServer, count: number): Promise<void> {
+  const session = await server.session()
+  await repeat(500, (n) => first(session, OP.acquire, acquireFields(session, n + 1, `l${n}`, 0, null)), count)
+}
+
+/** Opens a connection, and sends a GET request for each path without waiting for the responses. */
+async function pipeline(server: SmallHeapServer, paths: readonly string[]): Promise<Socket> {
+  const socket = await server.connect()
+  socket.write(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`).join(''))
+  return socket
+}
+
+/** Searches for rare holders, whose clients disconnect while they are queued. */
+export const searches: Fill = async (server) => {
+  await shortLeases(server, 24_000)
+  const paths = Array.from({ length: 100 }, (_, n) => `/v1/leases?holder=nobody${n}`)
+  let rejection: Rejection | null = null
+  let count = 0
+  for (; rejection === null && count < 20_000; count += paths.length) {
+    const socket = await pipeline(server, paths)
+    await server.call('GET /healthz')
+    const probe = await server.send(`GET ${paths.at(-1)}`)
+    void probe.response.then((response) => {
+      if (response.includes('memory budget')) rejection ??= problemOf(response)
+    })
+    await server.call('GET /healthz')
+    for (const one of [socket, probe.socket]) one.destroy()
+  }
+  return { count, rejection }
+}
+
+/** Requests for large responses that arrive together, as those that share a follower's read barrier do. */
+function burstOf(path: string, prepare: (server: SmallHeapServer) => Promise<void>): Fill {
+  return async (server) => {
+    await prepare(server)
+    const count = 600
+    const socket = await pipeline(server, Array<string>(count).fill(path))
+    socket.write('GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
+    const chunks: Buffer[] = []
+    await new Promise((resolve) => socket.on('data', (chunk: Buffer) => chunks.push(chunk)).once('close', resolve))
+    const responses = chunks.join('').split(/(?=HTTP\/1\.1 )/)
+    return { count, rejection: responses.map(problemOf).find(Boolean) ?? null }
+  }
+}
+
+export const pages = burstOf('/v1/leases?limit=1000', (server) => shortLeases(server, 1_000))
+export const blastRadius = burstOf('/v1/pools/p/blast-radius?workers=w0&sample=100', (server) =>
+  createPool(server, 'p', LIMITS.poolWorkersMax, { workersMax: LIMITS.poolWorkersMax }),
+)
 
 /** Denied keys, top keys, key accounts and the IDs of adjustments. They are caches, so nothing is rejected. */
 export const keyCaches: Fill = async (server) => {

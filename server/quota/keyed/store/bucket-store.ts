@@ -84,6 +84,10 @@ export class BucketStore {
     return this.count + this.dedup.count === 0
   }
 
+  get tables(): Iterable<GcraTable> {
+    return this.#tables.values()
+  }
+
   get secret(): Uint8Array {
     return this.#hash.secret
   }
