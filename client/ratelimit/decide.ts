@@ -4,7 +4,9 @@
  * responses, while programming errors are thrown to the application.
  */
 import {
+  allowanceBelow,
   type Duration,
+  describeAllowanceBelow,
   ERRORS,
   type ErrorCode,
   type LimitState,
@@ -320,12 +322,12 @@ function charge(
     const admit = (options: WaitingAdmitOptions) => limiter.admit(name, bucket, cost, options)
     const admitOptions = wait === undefined ? { timeout: DEFAULT_WAIT } : { wait, signal: disconnected() }
     if (options.count === undefined)
-      return admitKey(admit, name, plan, admitOptions).then((admission) => verdictOf(name, admission), failed)
+      return admitKey(admit, name, plan, admitOptions).then((admission) => verdictOf(name, cost, admission), failed)
     const quota = internalsOf(limiter.quota(name))
     if (quota === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
     const tracked = (options: WaitingAdmitOptions) => admitInFlight(quota, { key: bucket, cost }, options, admit)
     return admitKey(quota.clocks === undefined ? admit : tracked, name, plan, admitOptions).then((admission) => {
-      const verdict = verdictOf(name, admission)
+      const verdict = verdictOf(name, cost, admission)
       return admission.admitted ? { ...verdict, end: endOf(quota, name, bucket, plan, admission) } : verdict
     }, failed)
   }
@@ -417,22 +419,27 @@ function tryTake(quota: LimiterQuota, cost: number): TryTakeResult | null {
   }
 }
 
-function toVerdict(name: string, admission: Admission): Verdict {
+function toVerdict(name: string, cost: number, admission: Admission): Verdict {
   const headers = rateLimitHeaders(name, admission)
   if (admission.admitted) return { passes: true, headers }
-  return exceeded(name, headers, retryDelayMs(admission), admission)
+  const verdict = exceeded(name, headers, retryDelayMs(admission), admission)
+  const allowance = allowanceBelow(cost, admission)
+  if (allowance === undefined) return verdict
+  // The retry time stays, because a caller that relies on one might otherwise retry at once.
+  const detail = describeAllowanceBelow(name, cost, allowance)
+  return { ...verdict, body: { ...verdict.body, detail, retryable: false, cost, limit: allowance.limit } }
 }
 
 /**
  * The request's plan is unknown, so the quota's own limit was used. A paying customer is often far above its allowance,
  * and must not be told to come back next month. Failing open would let callers who can break the lookup go unlimited.
  */
-function toVerdictWithoutPlan(name: string, admission: Admission): Verdict {
+function toVerdictWithoutPlan(name: string, cost: number, admission: Admission): Verdict {
   const allowances = admission.limits?.filter(({ kind }) => kind === 'allowance') ?? []
-  if (admission.admitted) return allowances.length > 0 ? PASSES : toVerdict(name, admission)
+  if (admission.admitted) return allowances.length > 0 ? PASSES : toVerdict(name, cost, admission)
   if (admission.reason === undefined && allowances.some(({ exhausted }) => exhausted))
     return undecided(name, 'INTERNAL', DEFAULT_RETRY_AFTER_MS, "the lookup of the request's plan failed")
-  return toVerdict(name, admission)
+  return toVerdict(name, cost, admission)
 }
 
 const isProgrammingError = (error: unknown): boolean =>
@@ -489,7 +496,7 @@ function undecided(name: string, code: ErrorCode, afterMs = DEFAULT_RETRY_AFTER_
   return { ...verdict, status, body: { ...verdict.body, status, retryable } }
 }
 
-function exceeded(name: string, headers: Headers, afterMs: number, cause: Cause): Verdict {
+function exceeded(name: string, headers: Headers, afterMs: number, cause: Cause): Extract<Verdict, { passes: false }> {
   const { reason, limits } = cause
   const verdict = rejection('QUOTA_EXCEEDED', describeRejection(name, cause), headers, afterMs)
   const each = limits && { limits, exhausted: limits.filter((one) => one.exhausted).map((one) => one.name) }

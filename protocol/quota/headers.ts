@@ -63,6 +63,19 @@ export function retryDelayMs(denial: {
   return Math.max(1, retryAfterMs, ...lacking.map(nextTokenMs))
 }
 
+/** The allowance that no new window makes large enough for the cost, unless a pause or block caused the denial. */
+export function allowanceBelow(
+  cost: number,
+  denial: { readonly reason?: string | undefined; readonly limits?: readonly LimitState[] | undefined },
+): LimitState | undefined {
+  if (denial.reason !== undefined) return undefined
+  return denial.limits?.find(({ kind, limit }) => kind === 'allowance' && limit < cost)
+}
+
+export function describeAllowanceBelow(quota: string, cost: number, { name, limit }: LimitState): string {
+  return `a cost of ${cost} exceeds the whole allowance of ${quota}, ${limit} per ${name}, so waiting will not help`
+}
+
 const lacksTokens = ({ remaining, exhausted }: LimitState): boolean => exhausted || remaining < 1
 
 /** A bucket refills evenly, so its next token arrives before it is full by the refill time of all later ones. */

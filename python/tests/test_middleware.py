@@ -133,6 +133,16 @@ class DecisionTest(MiddlewareCase):
         self.fails("INVALID_ARGUMENT", get, app, HTTP_X_USER="d", HTTP_X_COST="nan")
         self.assertRaises(KeyError, get, app)
 
+    def test_a_cost_above_the_whole_allowance_is_not_retryable(self):
+        self.define(self.name, tokens=100, allowances=[{"tokens": 10, "per": "month"}])
+        status, headers, body = get(self.limit(cost=11))
+        problem = json.loads(body)
+        self.assertEqual((status, problem["retryable"], problem["cost"], problem["limit"]), (429, False, 11, 10))
+        detail = f"a cost of 11 exceeds the whole allowance of {self.name}, 10 per month, so waiting will not help"
+        self.assertEqual((problem["detail"], "retry-after" in headers), (detail, True))
+        app = self.limit(cost=10)
+        self.assertEqual((get(app)[0], json.loads(get(app)[2])["retryable"]), (200, True))
+
     def test_requests_without_a_key(self):
         self.assertEqual([get(self.limit(), "")[0] for _ in range(3)], [200, 200, 429])
         for choice, status in {"share": 429, "pass": 200, "refuse": 400}.items():

@@ -3,7 +3,9 @@
  * response. RateLimit headers name their quota, so they are sent only for a take from a single one.
  */
 import {
+  allowanceBelow,
   checkName,
+  describeAllowanceBelow,
   OP,
   ProtocolError,
   type RateLimitState,
@@ -156,7 +158,12 @@ async function take(
   // The dispatcher has judged by the retry time alone, and so misses some denials that are final.
   if (decision.reply.retryAfterMs < (takeRequest.retriesWithinMs ?? 0) && !willRetry(takeRequest, decision))
     context.intake.quotas.activity.countDenial(decision.item, false, context.clock.monotonicMs())
-  const { detail, remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
+  const { remaining, limit, resetMs, quota, windowMs, reason, limits } = decision.reply
+  const least = takeRequest.mode === TAKE.upTo ? 1 : decision.item.cost
+  const tooSmall = allowanceBelow(least, decision.reply)
+  const detail = tooSmall
+    ? `${describeAllowanceBelow(decision.item.quota, least, tooSmall)}; nothing was taken`
+    : decision.reply.detail
   const nextMs = retryDelayMs(decision.reply)
   setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
   const extra = {

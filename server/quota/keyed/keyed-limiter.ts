@@ -15,7 +15,6 @@ import { mayAnswerFrom } from '../freshness.js'
 import type { QuotaCacheSizes } from '../memory.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
-import type { RateStates } from '../rate-states.js'
 import { mergeSummaries } from '../top-keys/space-saving.js'
 import { AdjustmentForwarder, type AdjustmentOutcome } from './adjustment-forwarder.js'
 import { KeyAccount } from './key-account.js'
@@ -119,10 +118,10 @@ export class KeyedLimiter {
     this.scheduleSend()
   }
 
-  /** A key's rates, for a reply that cannot wait for the leader. A follower's copy is about a second old. */
-  localRates(item: TakeItem, nowMs: number): RateStates {
+  /** A key's bucket, for a reply that cannot wait for the leader. A follower's copy is about a second old. */
+  peekLocally(item: TakeItem, nowMs: number): KeyResult | undefined {
     const view = this.#deps.replica.state.quota(item.quota)
-    return view?.spec.perKey ? this.#accounts.buckets.take(view, item.key!, peekRequest(item), nowMs).rates : undefined
+    return view?.spec.perKey ? this.#accounts.buckets.take(view, item.key!, peekRequest(item), nowMs) : undefined
   }
 
   /** Executes an adjustment on the leader, and invalidates this member's cached rejections of the key. */

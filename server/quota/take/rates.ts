@@ -230,6 +230,13 @@ export class Rates {
     return view && bucketOf(view, 0, this.#localRates(view, resolved), 0)
   }
 
+  /** The balance of a key that has its own bucket, as far as this member knows without asking the leader. */
+  localBalance(item: TakeItem): { readonly remaining: number; readonly resetMs: number } | undefined {
+    const { replica, clock } = this.#deps
+    const result = this.keyed.peekLocally(resolveKeyOverride(replica, item), clock.monotonicMs())
+    return result && { remaining: result.remaining, resetMs: result.fullMs }
+  }
+
   /** Drops the draws of a session that has disconnected. */
   detach(session: object): void {
     if (!this.shared.hasDrawn(session)) return
@@ -311,7 +318,7 @@ export class Rates {
   #localRates(view: QuotaView, item: TakeItem): RateStates {
     if (view.spec.bandwidths.length === 1) return undefined
     const nowMs = this.#deps.clock.monotonicMs()
-    if (item.key !== null) return this.keyed.localRates(item, nowMs)
+    if (item.key !== null) return this.keyed.peekLocally(item, nowMs)?.rates
     const flows = this.#deps.replica.state.flowsOf(item.quota)
     if (flows.length === 0) return undefined
     this.#startTicking()

@@ -547,7 +547,11 @@ export class TakePath {
   }
 
   #ratesIn(item: TakeItem, decision: Decision | null | undefined): readonly LimitState[] {
-    return !decision || decision.outcome === 'failed' ? [] : ratesIn(decision.reply, this.#deps.rates.of(item))
+    if (!decision || decision.outcome === 'failed') return []
+    const { rates } = this.#deps
+    // The balance in such a denial describes the pause or block, not the rate.
+    const isSuspended = decision.outcome === 'denied' && decision.reply.reason !== undefined
+    return ratesIn(isSuspended ? { ...decision.reply, ...rates.localBalance(item) } : decision.reply, rates.of(item))
   }
 
   #isShadow({ quota }: TakeItem): boolean {

@@ -31,6 +31,21 @@ claim('headers list every limit, and a 429 names the one that ran out', async (t
   t.strictSame([exhausted, limits?.length], [['day'], 2])
 })
 
+claim('a cost above the whole allowance is not retryable', async (t, cluster) => {
+  let cost = 11
+  const { client, send } = await setUp(cluster, { allowances: ['10/month'] }, { cost: () => cost })
+  const problem = async () => (await (await cluster.until(send())).json()) as Problem
+  const detail = 'a cost of 11 exceeds the whole allowance of q, 10 per month, so waiting will not help'
+  t.has(await problem(), { status: 429, detail, retryable: false, cost: 11, limit: 10, exhausted: ['month'] })
+  t.match((await cluster.until(send())).headers.get('retry-after'), /^[1-9]\d*$/, 'for callers that rely on it')
+  cost = 10
+  t.equal((await cluster.until(send())).status, 200)
+  t.has(await problem(), { retryable: true, detail: 'the allowance of q for this month is used up' })
+  cost = 11
+  await cluster.until(client.quota('q').block('k', '1m'))
+  t.has(await problem(), { reason: 'blocked', detail: 'this key of q is blocked' })
+})
+
 claim('a stacked limiter does not wait until an earlier rate is whole again', async (t, cluster) => {
   const { client } = await setUp(cluster, { bandwidths: ['60/m'], allowances: ['100/day'] })
   await cluster.until(client.setQuota('inner', { perKey: true, bandwidths: ['1/5s'] }))

@@ -77,6 +77,8 @@ t.test('responses and headers show each limit, and which one ran out', async (t)
   t.equal(settled.body.limits[1].used, 10)
   const none = await api('POST', '/take', { key: 'k', plan: 'none' })
   t.strictSame([none.status, none.body.exhausted, none.body.limit], [429, ['month'], 0])
+  const detail = `a cost of 1 exceeds the whole allowance of ${name}, 0 per month, so waiting will not help`
+  t.equal(none.body.detail, `${detail}; nothing was taken`)
   t.equal(none.headers['ratelimit-policy'], `"${name}";q=0;w=${MONTH_S}, "${name}:month";q=0;w=${MONTH_S}`)
   t.match(none.headers, {
     'retry-after': /^2678\d{3}$/,

@@ -159,6 +159,17 @@ t.test('a shadow quota counts beyond its allowance, and a pause or a block count
   t.strictSame([await f.take(1), await f.left(), f.usage()], ['blocked', { month: 0 }, ['k month 5']])
 })
 
+t.test('a pause or a block does not show the only rate of a key as used up', async (t) => {
+  const f = await Allowances.of(3, { bandwidths: ['20/30d'], allowances: ['10/month'] })
+  await f.take(3)
+  await f.cluster.advance(2_000)
+  await f.command({ op: OP.keyBlock, name: 'q', key: 'k', durationMs: 5_000 })
+  await f.cluster.advance(100)
+  for (const at of [0, 1, 2]) t.strictSame(await f.left({ at }), { '30d': 17, month: 7 })
+  await f.command({ op: OP.quotaPause, name: 'q', durationMs: 5_000 })
+  t.strictSame(await f.left({ key: 'other' }), { '30d': 20, month: 10 })
+})
+
 t.test('in an outage, whenUnavailable decides, but an exhausted key stays denied', async (t) => {
   const f = await Allowances.of(3, { allowances: ['2/month'], whenUnavailable: 'allow' })
   await f.set({ allowances: ['2/month'] }, 'strict')

@@ -181,6 +181,11 @@ class Limiter:
         fields: dict[str, object] = {"retryAfterMs": round(admission.retry_after * 1000)}
         if reason:
             fields["reason"] = reason
+        elif whole := next((one for one in allowances if one.limit < take.cost), None):
+            # The retry time stays, because a caller that relies on one might otherwise retry at once.
+            detail = f"a cost of {take.cost} exceeds the whole allowance of {name}, {whole.limit} per {whole.name}"
+            detail += ", so waiting will not help"
+            fields.update(retryable=False, cost=take.cost, limit=whole.limit)
         if admission.limits:
             fields.update(limits=[_limit_fields(one) for one in admission.limits], exhausted=list(admission.exhausted))
         return _rejected("QUOTA_EXCEEDED", detail, headers, **fields)
