@@ -12,6 +12,7 @@ import {
 } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
 import { mayAnswerFrom } from '../freshness.js'
+import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaCacheSizes } from '../memory.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
@@ -54,6 +55,7 @@ export class KeyedLimiter {
   readonly #persistence: BucketPersistence
   readonly #unsubscribe: readonly (() => void)[]
   #sendScheduled = false
+  #cancelRetry: (() => void) | null = null
   #closed = false
 
   constructor(deps: KeyedLimiterDeps) {
@@ -188,6 +190,7 @@ export class KeyedLimiter {
   async close(nowMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe()
     this.#closed = true
+    this.#cancelRetry?.()
     this.#firstSync.close()
     this.#sync.close(nowMs)
     // No key is decided until another member leads, and writing many buckets takes longer than a request waits.
@@ -212,6 +215,15 @@ export class KeyedLimiter {
     if (!this.#closed) this.tick(this.#deps.clock.monotonicMs())
   }
 
+  #scheduleRetry(): void {
+    if (!this.#requests.hasDeferred) return
+    this.#cancelRetry ??= this.#deps.clock.after(L.tickMs, () => {
+      this.#cancelRetry = null
+      this.#requests.retryDeferred(this.#deps.clock.monotonicMs())
+      this.#scheduleRetry()
+    })
+  }
+
   #handleMessage(from: PeerId, message: Uint8Array): void {
     // Loading the older state from disk would overwrite this message's effect. Dropping it is like a loss.
     if (!this.#persistence.loaded) return
@@ -223,6 +235,7 @@ export class KeyedLimiter {
         // Serving the request changes buckets, which must then be replicated.
         this.#sync.start(nowMs)
         this.#requests.handleRequest(from, decoded, nowMs)
+        this.#scheduleRetry()
         break
       case KEY_MESSAGE.response: {
         const seq = this.#requests.handleResponse(from, decoded, nowMs)

@@ -71,6 +71,8 @@ export class LeaderRequests {
   #seq: number
   #inFlight: InFlightRequest | null = null
   readonly #lastResponses = new Map<PeerId, CachedResponse>()
+  /** Each follower's latest request, if it arrived while this leader could not charge buckets. */
+  readonly #deferred = new Map<PeerId, KeyRequestMessage>()
   /** Peeks that have not been sent yet. */
   #peeks: Peek[] = []
 
@@ -168,15 +170,31 @@ export class LeaderRequests {
     this.#replica.sendToPeer(to, message)
   }
 
-  /** Serves a follower's request. Ignores it unless this member knows that it is the leader. */
-  handleRequest(from: PeerId, { seq, requests }: KeyRequestMessage, nowMs: number): void {
-    if (!mayAnswerFrom('buckets', this.#replica, nowMs)) return
+  get hasDeferred(): boolean {
+    return this.#deferred.size > 0
+  }
+
+  retryDeferred(nowMs: number): void {
+    for (const [from, request] of [...this.#deferred]) this.handleRequest(from, request, nowMs)
+  }
+
+  /**
+   * Serves a follower's request. A leader that must first confirm its role defers it: until a resend, all per-key takes
+   * of that follower would wait for longer than the middleware does.
+   */
+  handleRequest(from: PeerId, request: KeyRequestMessage, nowMs: number): void {
+    this.#deferred.delete(from)
+    if (!mayAnswerFrom('buckets', this.#replica, nowMs)) {
+      if (this.#replica.leads) this.#deferred.set(from, request)
+      return
+    }
+    const { seq, requests } = request
     const cached = this.#lastResponses.get(from)
     if (cached?.seq === seq) {
       this.#replica.sendToPeer(from, cached.message)
       return
     }
-    const results = requests.map((request) => this.#serve(request, nowMs))
+    const results = requests.map((one) => this.#serve(one, nowMs))
     const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, results })
     this.#lastResponses.delete(from)
     this.#lastResponses.set(from, { seq, message })

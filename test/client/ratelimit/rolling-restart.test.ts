@@ -22,6 +22,8 @@ const WRITE_MS = 3
 const KEY_FILE_MS = 400
 /** A member that stops first finishes its requests in flight, and one of them may be slow. */
 const DRAIN_MS = 300
+/** A member that starts on the leader's machine can keep it from running. After this long, it must confirm its role. */
+const STALL_MS = 150
 
 async function start(engineName: 'Raft' | 'etcd'): Promise<MemoryCluster> {
   const engine: MemoryClusterOptions['engine'] = (ports, member) => {
@@ -116,5 +118,26 @@ for (const [engine, balanced] of [
     const { requests, failures } = await restartAll(await start(engine), balanced)
     t.ok(requests > 300, `${requests} requests`)
     t.strictSame(failures, [], `seed ${SEED}`)
+  })
+}
+
+for (const engine of ['Raft', 'etcd'] as const) {
+  t.test(`on ${engine}, a follower's takes wait for a stalled leader, but not for a resend`, async (t) => {
+    const cluster = await start(engine)
+    t.teardown(() => cluster.close())
+    const client = cluster.client({}, [cluster.followers[0]])
+    for (const name of ['keyed', 'billed']) {
+      await cluster.until(client.setQuota(name, QUOTAS[name]!))
+      await cluster.until(client.admit(name, 'acme'))
+      const route = rateLimitFetch(client, name, { key: () => 'acme' })(() => new Response())
+      for (const sentAfterMs of [60, 90, 120, 145]) {
+        await cluster.advance(500)
+        cluster.leader.clock.stall(STALL_MS)
+        await cluster.advance(sentAfterMs)
+        t.equal((await cluster.until(route(REQUEST))).status, 200, `${name} after ${sentAfterMs} ms, seed ${SEED}`)
+      }
+    }
+    await cluster.advance(500)
+    t.match(await cluster.until(client.admit('keyed', 'acme')), { remaining: 9_994 }, 'each take is charged once')
   })
 }
