@@ -50,6 +50,8 @@ export const REPLICA_LIMITS = {
   /** How long the leader waits for members that drew within `drawRecentMs`, to allocate to all of them together. */
   drawCollectMs: 10,
   drawRecentMs: 1_000,
+  /** A quota with a guarantee keeps its headroom for this long after its last draw. */
+  headroomRecentMs: 30_000,
   /** The leader does not delay reports and queued takes for a bucket that refills in less than this time. */
   drawUrgentFillMs: 500,
   /** Quotas per allocation that have tokens reserved for absent members. */

@@ -9,6 +9,10 @@
  *
  * The leader also tracks each quota's oldest queued take, across members. That take earns credit as the bucket
  * refills, and the state machine sets the credit aside for it, so smaller requests cannot starve it.
+ *
+ * Queued takes keep a parent's bucket empty, so a sibling's take that does not wait would find no tokens, whatever its
+ * guarantee. A quota with a guarantee therefore has headroom: its unused share of the refill, which the queued takes of
+ * other quotas leave in the bucket. They lose no refill, because the bucket stays far from full.
  */
 import { burstOf, type Draw, type Priority, type QuotaView, type Reserved, tokensPerMsOf } from '@leasehold/protocol'
 import type { DrawResult as AppliedDraw } from '../../machine/index.js'
@@ -58,6 +62,12 @@ interface ActiveQuota {
   readonly lastDraws: Map<string, LastDraw>
   /** When its oldest queued take was last granted. The next one earns credit from then on. */
   servedMs: number
+  /** The smallest burst on the path to the root. */
+  readonly burst: number
+  readonly drawnMs: number
+  /** The part of its guaranteed refill that it had not been granted at `unusedMs`. */
+  unused: number
+  unusedMs: number
 }
 
 export class AbsentMemberReserve {
@@ -87,13 +97,14 @@ export class AbsentMemberReserve {
           .map(([, , cost], index) => ({ member, cost: Math.max(1, cost), sinceMs: nowMs - waitedMs[index]! }))
         const tokens = demands.reduce((sum, [count]) => sum + count, 0)
         const minGrant = Math.max(1, Math.min(...demands.map(([, , fewest]) => fewest)))
-        const active = this.#refresh(quota)
+        const active = this.#refresh(quota, nowMs)
         active.lastDraws.set(member, { tokens, minGrant, atMs: nowMs, seq, demands: demands.length, waiters })
         roots.add(active.root)
       }
     }
     const weights = this.#sumWeights(nowMs)
     const reserved: Reserved[] = []
+    const headrooms = this.#headrooms(roots, nowMs)
     for (const active of this.#active.values()) {
       if (!roots.has(active.root) || reserved.length >= REPLICA_LIMITS.reservedMax) continue
       const sharePerMs = (active.tokensPerMs * refillShare(active, weights.get(active.root)!)) / active.lastDraws.size
@@ -101,6 +112,12 @@ export class AbsentMemberReserve {
       for (const { tokens, minGrant, atMs } of active.lastDraws.values()) {
         const refilled = Math.min(tokens, sharePerMs * (nowMs - atMs))
         if (refilled >= minGrant) kept += refilled
+      }
+      const headroom = headrooms.get(active)
+      if (headroom !== undefined) {
+        // A reserve is withheld from the quota's own demands too.
+        const wanted = draws.reduce((sum, draw) => sum + (partOf(draw, active)?.tokens ?? 0), 0)
+        kept = wanted > 0 ? headroom - wanted : Math.max(kept, headroom)
       }
       if (kept >= 1) reserved.push({ quota: active.quota, tokens: Math.floor(kept) })
     }
@@ -114,6 +131,8 @@ export class AbsentMemberReserve {
   priorities(draws: readonly Draw[], nowMs: number): readonly Priority[] {
     const roots = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#active.get(quota)?.root)))
     const weights = this.#sumWeights(nowMs)
+    const headrooms = this.#headrooms(roots, nowMs)
+    const rootsWithHeadroom = new Set([...headrooms.keys()].map(({ root }) => root))
     const found: { readonly sinceMs: number; readonly priority: Priority }[] = []
     for (const active of this.#active.values()) {
       const waiter = roots.has(active.root) ? oldestTake(active) : null
@@ -124,7 +143,7 @@ export class AbsentMemberReserve {
       const share = (active.borrows ? refillShare(active, all) : active.guaranteed) * (alone ? 1 : 0.5)
       const earned = Math.floor(active.tokensPerMs * share * (nowMs - Math.max(sinceMs, active.servedMs)))
       // With no sibling quota to be fair to, it gets the very next token: one-token takes are served in exact order.
-      const first = active.borrows && all.weight === active.weight ? 1 : 0
+      const first = active.borrows && all.weight === active.weight && !rootsWithHeadroom.has(active.root) ? 1 : 0
       // If the others leave their half unused, the bucket would be full, and lose refill, before the credit is earned.
       const unused = first === 1 && active.surplus > earned + first
       const credit = unused ? cost : Math.min(cost, earned + first)
@@ -138,6 +157,17 @@ export class AbsentMemberReserve {
           })
       }
     }
+    // A single token cannot be divided by percent, so a sibling in the same allocation could win it.
+    for (const [active, headroom] of headrooms) {
+      let left = headroom
+      for (const draw of draws) {
+        const { member } = draw
+        const cost = partOf(draw, active)?.minGrant ?? Number.POSITIVE_INFINITY
+        if (cost > left) continue
+        left -= cost
+        found.push({ sinceMs: nowMs, priority: { member, quota: active.quota, cost, credit: cost } })
+      }
+    }
     found.sort((a, b) => a.sinceMs - b.sinceMs)
     return found.slice(0, REPLICA_LIMITS.reservedMax).map(({ priority }) => priority)
   }
@@ -148,6 +178,8 @@ export class AbsentMemberReserve {
       const active = this.#active.get(quota)
       const last = active?.lastDraws.get(member)
       if (active === undefined || last?.seq !== seq) continue
+      active.unused = Math.max(0, unusedAt(active, nowMs) - granted)
+      active.unusedMs = nowMs
       const oldest = oldestTake(active)
       // The member assigns the tokens in the same way.
       let left = granted
@@ -160,23 +192,48 @@ export class AbsentMemberReserve {
     }
   }
 
+  /** The headroom of each quota in these trees that has a guarantee, if takes of another quota are queued there. */
+  #headrooms(roots: ReadonlySet<string | undefined>, nowMs: number): ReadonlyMap<ActiveQuota, number> {
+    const headrooms = new Map<ActiveQuota, number>()
+    const inTrees = [...this.#active.values()].filter(({ root }) => roots.has(root))
+    const guaranteed = inTrees.filter(hasHeadroom)
+    if (guaranteed.length === 0) return headrooms
+    const queued = inTrees
+      .map((other) => ({ other, cost: oldestTake(other)?.cost ?? 0 }))
+      .filter(({ cost }) => cost > 0)
+    const keptByRoot = new Map<string, number>()
+    for (const active of guaranteed) {
+      const { root, burst } = active
+      let cost = 0
+      for (const one of queued) if (one.other !== active && one.other.root === root) cost = Math.max(cost, one.cost)
+      // All headrooms together take at most half of the room that the largest queued take leaves.
+      const kept = keptByRoot.get(root) ?? 0
+      const tokens = Math.floor(Math.min(unusedAt(active, nowMs), (burst - cost) / 2 - kept))
+      if (cost === 0 || tokens < 1) continue
+      headrooms.set(active, tokens)
+      keptByRoot.set(root, kept + tokens)
+    }
+    return headrooms
+  }
+
   /** Sums the weights of the active quotas under each root. Also forgets members that have not drawn recently. */
   #sumWeights(nowMs: number): ReadonlyMap<string, Weights> {
     const weights = new Map<string, Weights>()
-    for (const { quota, root, weight, guaranteed, lastDraws } of this.#active.values()) {
+    for (const active of this.#active.values()) {
+      const { quota, root, weight, guaranteed, lastDraws } = active
       for (const [member, { atMs }] of lastDraws)
         if (nowMs - atMs >= REPLICA_LIMITS.drawRecentMs) lastDraws.delete(member)
-      if (lastDraws.size === 0) this.#active.delete(quota)
-      else {
+      if (lastDraws.size > 0) {
         const all = weights.get(root) ?? { weight: 0, guaranteed: 0 }
         weights.set(root, { weight: all.weight + weight, guaranteed: all.guaranteed + guaranteed })
-      }
+      } else if (!hasHeadroom(active) || nowMs - active.drawnMs >= REPLICA_LIMITS.headroomRecentMs)
+        this.#active.delete(quota)
     }
     return weights
   }
 
   /** Creates or refreshes a quota's record from its current spec. */
-  #refresh(quota: string): ActiveQuota {
+  #refresh(quota: string, nowMs: number): ActiveQuota {
     let root = quota
     let tokensPerMs = Number.POSITIVE_INFINITY
     let guaranteed = 1
@@ -192,8 +249,12 @@ export class AbsentMemberReserve {
       if (view.spec.parent !== null) guaranteed *= view.spec.guaranteedPercent / 100
     }
     if (root === quota) guaranteed = 0
-    const { lastDraws = new Map<string, LastDraw>(), servedMs = Number.NEGATIVE_INFINITY } =
-      this.#active.get(quota) ?? {}
+    const {
+      lastDraws = new Map<string, LastDraw>(),
+      servedMs = Number.NEGATIVE_INFINITY,
+      unused = 0,
+      unusedMs = nowMs,
+    } = this.#active.get(quota) ?? {}
     const weight = own?.spec.weight ?? 1
     const active = {
       quota,
@@ -205,6 +266,10 @@ export class AbsentMemberReserve {
       borrows,
       lastDraws,
       servedMs,
+      burst,
+      drawnMs: nowMs,
+      unused,
+      unusedMs,
     }
     this.#active.set(quota, active)
     return active
@@ -216,6 +281,23 @@ function refillShare({ weight, guaranteed }: Weights, all: Weights): number {
   const byWeight = (Math.max(0, 1 - all.guaranteed) * weight) / all.weight
   // If a quota and its descendant are both drawn from, the same tokens are guaranteed to both.
   return (guaranteed + byWeight) / Math.max(1, all.guaranteed)
+}
+
+/** Headroom is at most the guaranteed refill during `drawRecentMs`, like the reserve of an absent member. */
+const unusedMax = ({ guaranteed, tokensPerMs }: ActiveQuota): number =>
+  guaranteed * tokensPerMs * REPLICA_LIMITS.drawRecentMs
+
+const hasHeadroom = (active: ActiveQuota): boolean => unusedMax(active) >= 1
+
+function unusedAt(active: ActiveQuota, nowMs: number): number {
+  const { unused, unusedMs, guaranteed, tokensPerMs } = active
+  return Math.min(unusedMax(active), unused + guaranteed * tokensPerMs * (nowMs - unusedMs))
+}
+
+/** What a recorded draw demands from the quota. */
+function partOf({ member, seq }: Draw, { lastDraws }: ActiveQuota): LastDraw | undefined {
+  const last = lastDraws.get(member)
+  return last?.seq === seq ? last : undefined
 }
 
 function oldestTake({ lastDraws }: ActiveQuota): QueuedTake | null {
