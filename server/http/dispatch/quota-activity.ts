@@ -147,7 +147,7 @@ export class ClusterQuotaActivity {
 
   #ask(window: ActivityWindow): Promise<readonly MemberReport[]> | readonly MemberReport[] {
     const nowMs = this.#context.clock.monotonicMs()
-    if (nowMs - this.#cachedMs >= CACHE_MS) {
+    if (nowMs - this.#cachedMs >= CACHE_MS || this.#cache.size >= PENDING_MAX) {
       this.#cache.clear()
       this.#cachedMs = nowMs
     }
