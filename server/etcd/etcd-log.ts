@@ -188,12 +188,8 @@ export class EtcdLog implements ReplicatedLog {
     return this.leading && this.#unconfirmedMs < this.#session.extend(this.#session.limits.etcdSilenceMs, 2)
   }
 
-  get electionTimeoutMs(): number {
-    return this.#session.limits.leaderSilenceMs
-  }
-
   get timeoutScale(): number {
-    return timeoutScaleOf(this.electionTimeoutMs)
+    return timeoutScaleOf(this.#session.limits.leaderSilenceMs)
   }
 
   get latencyMs(): number {

@@ -1,5 +1,5 @@
 /** The timeouts and size limits of the etcd engine. Timeouts that span requests to etcd grow with its latency. */
-import { timeoutScaleOf } from '../log/index.js'
+import { ELECTION_TIMEOUT_MS, LOG_LIMITS, timeoutScaleOf } from '../log/index.js'
 
 const KIB = 1_024
 const MIB = 1_048_576
@@ -111,7 +111,8 @@ export type EtcdLimits = { readonly [K in keyof typeof ETCD_LIMITS]: number }
 export function electionLimits(electionTimeoutMs: number = ETCD_LIMITS.leaderSilenceMs): Partial<EtcdLimits> {
   const scale = timeoutScaleOf(electionTimeoutMs)
   return {
-    leaderSilenceMs: electionTimeoutMs,
+    // A report is dated to the tick before it. No leader may be replaced sooner than `PauseGuard` assumes.
+    leaderSilenceMs: Math.max(electionTimeoutMs, ELECTION_TIMEOUT_MS.min + LOG_LIMITS.tickElapsedMsMax),
     statusAgeMsMax: scale * ETCD_LIMITS.statusAgeMsMax,
     etcdSilenceMs: scale * ETCD_LIMITS.etcdSilenceMs,
     knockMs: scale * ETCD_LIMITS.knockMs,

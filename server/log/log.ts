@@ -128,8 +128,6 @@ export interface ReplicatedLog {
    * round trips grow by it. A write takes up to two, because it waits for the append in flight.
    */
   readonly latencyMs: number
-  /** This member's `--election-timeout`. */
-  readonly electionTimeoutMs: number
   /** The factor for timeouts that must outlast an election: 1, unless `--election-timeout` is above its default. */
   readonly timeoutScale: number
   /** Resolves once this member participates in consensus, whether or not there is a leader. */

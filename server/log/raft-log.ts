@@ -19,7 +19,7 @@ import type { Raft, RaftLimits, Write } from '../raft/index.js'
 import type { OutgoingSnapshot, Recovered, SnapshotHead, Store } from '../storage/index.js'
 import { CommitNotifier } from './commit-notifier.js'
 import { CorruptionStepDown } from './corruption-step-down.js'
-import { ELECTION_TIMEOUT_MS, electionTicks, timeoutScaleOf } from './election-timeout.js'
+import { electionTicks, timeoutScaleOf } from './election-timeout.js'
 import { EntryLoader } from './entry-loader.js'
 import { Flushes } from './flushes.js'
 import type { Forward } from './forwards.js'
@@ -57,7 +57,6 @@ export class RaftLog implements ReplicatedLog, Voters {
   readonly kind = 'voters'
   readonly membership: Voters = this
   readonly spaceLow = false
-  readonly electionTimeoutMs: number
   transfers = 0
   readonly timeoutScale: number
   readonly #options: RaftLogOptions
@@ -93,8 +92,7 @@ export class RaftLog implements ReplicatedLog, Voters {
   #installing = false
   constructor(options: RaftLogOptions) {
     this.#options = { ...options, limits: { ...electionTicks(options.electionTimeoutMs), ...options.limits } }
-    this.electionTimeoutMs = options.electionTimeoutMs ?? ELECTION_TIMEOUT_MS.default
-    this.timeoutScale = timeoutScaleOf(this.electionTimeoutMs)
+    this.timeoutScale = timeoutScaleOf(options.electionTimeoutMs)
     this.#store = options.store
     const { identity, checkpointIndex, lastIndex, lastTimeMs } = options.store.recovered
     this.#self = peerIdOf(identity.memberId, identity.directoryId)

@@ -5,9 +5,14 @@
  */
 import { ELECTION_TIMEOUT_MS, LOG_LIMITS, type ReplicatedLog } from '../../log/index.js'
 
+/**
+ * The shortest time after a tick in which a leader can be replaced. Another member may have the shortest timeout, and
+ * can be a tick early. The last heartbeat may have been sent one tick before the last.
+ */
+const PAUSE_MS = ELECTION_TIMEOUT_MS.min - 2 * LOG_LIMITS.tickMs
+
 export class PauseGuard {
   readonly #log: ReplicatedLog
-  readonly #pauseMs: number
   #tickedMs: number
   /** Read barriers that were started after a pause, and have not ended. */
   #barriers = 0
@@ -16,8 +21,6 @@ export class PauseGuard {
 
   constructor(log: ReplicatedLog, nowMs: number) {
     this.#log = log
-    // Another member may have the shortest timeout. The last heartbeat may have been sent before the last tick.
-    this.#pauseMs = Math.min(ELECTION_TIMEOUT_MS.min, log.electionTimeoutMs - LOG_LIMITS.tickMs)
     this.#tickedMs = nowMs
   }
 
@@ -40,6 +43,6 @@ export class PauseGuard {
   }
 
   #hasJustResumed(nowMs: number): boolean {
-    return nowMs - this.#tickedMs >= this.#pauseMs && this.#log.leading && this.#log.status.peers.length > 1
+    return nowMs - this.#tickedMs >= PAUSE_MS && this.#log.leading && this.#log.status.peers.length > 1
   }
 }

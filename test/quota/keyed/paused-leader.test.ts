@@ -1,5 +1,7 @@
 /** A leader that resumes from a pause decides no per-key take until it knows that it still leads. */
 import { OK } from '@leasehold/protocol'
+import { ELECTION_TIMEOUT_MS } from '#server/log/index.js'
+import { mayAnswerFrom } from '#server/quota/freshness.js'
 import t from '#tap'
 import { Cluster } from '../../etcd/support/cluster.js'
 import { ModelCluster } from '../../etcd/support/model-cluster.js'
@@ -38,12 +40,12 @@ for (const [engine, create] of Object.entries(ENGINES)) {
 
   // Another member may have the shortest election timeout, as in a rolling change.
   for (const [electionTimeoutMs, pauseMs, decidedAtOnce] of [
-    [150, 120, false],
-    [150, 50, true],
-    [300, 150, false],
-    [300, 80, true],
-    [2_000, 150, false],
-    [2_000, 80, true],
+    [150, 90, false],
+    [150, 25, true],
+    [300, 90, false],
+    [300, 25, true],
+    [2_000, 90, false],
+    [2_000, 25, true],
   ] as const)
     t.test(`${engine}: a pause of ${pauseMs} ms, with an election timeout of ${electionTimeoutMs} ms`, async (t) => {
       const cluster = create(electionTimeoutMs)
@@ -57,6 +59,30 @@ for (const [engine, create] of Object.entries(ENGINES)) {
       await cluster.advance(pauseMs + 100)
       t.strictSame(decided, [decidedAtOnce])
     })
+
+  t.test(`${engine}: no pause that gets a leader replaced is too short to be noticed`, async (t) => {
+    const cluster = create(ELECTION_TIMEOUT_MS.min)
+    t.teardown(() => cluster.close())
+    const q = await Allowances.on(await cluster.start(3))
+    const unnoticed: number[] = []
+    let replaced = 0
+    for (let round = 0; round < 100; round++) {
+      // Shifts the members' ticks against each other, and against the start of the pause.
+      cluster.members[round % 3]!.freeze(31 + (round % 29))
+      await cluster.advance(200 + ((7 * round) % 60))
+      if (round % 2 === 0) await q.set(TWO_A_DAY)
+      const [old, pauseMs] = [cluster.leader, round === 99 ? 400 : 60 + ((11 * round) % 50)]
+      old.freeze(pauseMs)
+      old.clock.run(() => {
+        if (!cluster.members.some((member) => member !== old && member.replica.leads)) return
+        replaced++
+        if (mayAnswerFrom('buckets', old.replica, old.clock.monotonicMs())) unnoticed.push(pauseMs)
+      })
+      await cluster.advance(pauseMs + 100)
+    }
+    t.ok(replaced > 0, `${replaced} leaders were replaced`)
+    t.strictSame(unnoticed, [])
+  })
 
   t.test(`${engine}: a leader that survives a pause admits takes again`, async (t) => {
     const cluster = create()
