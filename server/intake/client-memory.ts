@@ -8,8 +8,9 @@
  * - Requests in flight stop when together they have reached that use's `share` of the room that long-lived uses leave.
  * - Renewals and releases have a reserve that nothing else can use.
  *
- * The budget's size varies, because clients borrow the room that the state does not use. If it shrinks below what they
- * hold, some are disconnected. Otherwise the member would run out of heap, and lose all of them.
+ * The budget's size varies, because clients borrow the room that the state does not use. Any use may take all of that
+ * loan, so the shares apply to the rest. If the budget shrinks below what clients hold, some are disconnected. Otherwise
+ * the member would run out of heap, and lose all of them.
  */
 import { assertRules, CLASS, classOf, isChange, OP, type Op, ProtocolError } from '@leasehold/protocol'
 
@@ -21,9 +22,9 @@ export const CLIENT_BYTES = {
   /** Added to a connection with TLS, from the start of its handshake. */
   tls: 4_096,
   /** Added to a connection that is a session. */
-  session: 4_864,
+  session: 4_096,
   /** An open HTTP request or gateway check, without its headers and body. */
-  httpRequest: 8_192,
+  httpRequest: 6_144,
   /** A waiting HTTP request between two polls. */
   poll: 4_096,
   /** A request in flight, without its body. */
@@ -126,20 +127,22 @@ export class ClientMemory {
   /** The accounts that can be shed, oldest first. Maintained by MemoryAccount. */
   readonly owners = new Map<MemoryAccount, Sheddable>()
   readonly #extraBytes: () => number
-  #bytesMax: number
+  /** The budget without the loan. */
+  #baseBytes: number
+  #loanBytes = 0
   #longLived = 0
   #inFlight = 0
   #reserve = 0
 
   /** `extraBytes` returns what clients may borrow from other budgets, or must leave to others if it is negative. */
   constructor(ownBytes: number, extraBytes = (): number => 0) {
-    this.ownBytes = this.#bytesMax = ownBytes
+    this.ownBytes = this.#baseBytes = ownBytes
     this.#extraBytes = extraBytes
   }
 
   /** As of the last `resize`. */
   get bytesMax(): number {
-    return this.#bytesMax
+    return this.#baseBytes + this.#loanBytes
   }
 
   get bytes(): number {
@@ -151,21 +154,22 @@ export class ClientMemory {
    * and waiting requests, then those without leases, and among equals the newest. Returns how many.
    */
   resize(): number {
-    const bytesMax = this.ownBytes + this.#extraBytes()
-    this.#bytesMax = bytesMax
-    if (this.#longLived <= SHEDDING.fromShare * bytesMax) return 0
+    const extraBytes = this.#extraBytes()
+    this.#baseBytes = this.ownBytes + Math.min(0, extraBytes)
+    this.#loanBytes = Math.max(0, extraBytes)
+    if (this.#longLived <= this.levelOf(SHEDDING.fromShare)) return 0
     const detail =
-      `this member's memory budget for clients has shrunk to ${mib(bytesMax)} with ${mib(this.bytes)} in use, so it ` +
-      'closes some connections. Retry on another member, or give this member a larger heap (--max-old-space-size)'
+      `this member's memory budget for clients has shrunk to ${mib(this.bytesMax)} with ${mib(this.bytes)} in use, ` +
+      'so it closes some connections. Retry on another member, or give this member a larger heap (--max-old-space-size)'
     const clients = [...this.owners].reverse().map(([account, owner]) => {
       const weight = Math.floor((owner.heldCount ?? 0) / SHEDDING.heavyCount)
       return { account, owner, rank: weight > 0 ? 1 + weight : account.holdsLeases ? 0 : 1 }
     })
-    const holdersKept = (SHEDDING.holdersShare * bytesMax) / (CLIENT_BYTES.connection + CLIENT_BYTES.session)
+    const holdersKept = (SHEDDING.holdersShare * this.#baseBytes) / (CLIENT_BYTES.connection + CLIENT_BYTES.session)
     let count = 0
     for (const { account, owner, rank } of clients.sort((a, b) => b.rank - a.rank)) {
       // A socket's own memory is freed only when it has closed.
-      if (this.#longLived - count * CLIENT_BYTES.connection <= SHEDDING.toShare * bytesMax) break
+      if (this.#longLived - count * CLIENT_BYTES.connection <= this.levelOf(SHEDDING.toShare)) break
       if (rank === 0 && clients.length - count <= holdersKept) break
       owner.shed(detail)
       account.close()
@@ -174,12 +178,17 @@ export class ClientMemory {
     return count
   }
 
+  /** The bytes that long-lived uses hold when they have reached this share. */
+  levelOf(share: number): number {
+    return this.#loanBytes + share * this.#baseBytes
+  }
+
   admits({ pool, share }: MemoryUse, bytes: number): boolean {
-    const bytesMax = this.#bytesMax
-    if (pool === 'reserve') return this.#reserve + bytes <= share * bytesMax || this.bytes + bytes <= bytesMax
-    const room = (1 - USE.renewal.share) * bytesMax - this.#longLived
-    if (pool === 'inFlight') return this.#inFlight + bytes <= share * Math.max(room, ROOM_SHARE_MIN * bytesMax)
-    return this.#longLived + bytes <= share * bytesMax && this.#inFlight + bytes <= room
+    const base = this.#baseBytes
+    if (pool === 'reserve') return this.#reserve + bytes <= share * base || this.bytes + bytes <= this.bytesMax
+    const room = this.levelOf(1 - USE.renewal.share) - this.#longLived
+    if (pool === 'inFlight') return this.#inFlight + bytes <= share * Math.max(room, ROOM_SHARE_MIN * base)
+    return this.#longLived + bytes <= this.levelOf(share) && this.#inFlight + bytes <= room
   }
 
   /** Counts memory, whether or not it fits. A negative number frees it. */

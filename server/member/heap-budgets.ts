@@ -21,7 +21,7 @@ const SPARE = 1 + INTAKE_LIMITS.spareEntriesShare
 
 export const HEAP = {
   /** Code, and the tables that have a small fixed size. */
-  fixedBytes: 32 * MIB,
+  fixedBytes: 28 * MIB,
   /** Left free for the garbage collector. V8 gives up if collections of a nearly full heap take most of the time. */
   collectorShare: 1 / 6,
   /** A heap whose rest would be smaller than `restBytesWanted` leaves only this much free. */

@@ -61,8 +61,11 @@ export const QUOTA_LIMITS = {
   /** Default budget of the takes that wait, in bytes of heap. A server derives it from its heap. */
   takeBytesMax: 536_870_912,
   /** The heap that a waiting take uses besides its names, including its place in a queue. */
-  waitingTakeBytes: 2_300,
-  /** The same for a follower's take in the leader's queue. */
+  waitingTakeBytes: 1_900,
+  /** Added to a take for a key, and to the first that waits for a key or a shared quota, which opens its queue. */
+  waitingKeyBytes: 900,
+  waitingQueueBytes: 1_100,
+  /** Like `waitingTakeBytes`, for a follower's take in the leader's queue. */
   followerWaiterBytes: 1_000,
   /** The heap that each character of its names uses, in all copies. */
   waitingBytesPerChar: 5,

@@ -38,3 +38,7 @@ export function tableBytesOf({ shared, keyed }: Tables, counted: number): number
     bytes += L.bucketTableBytes + (latest.plans.length - 1) * latest.width * L.planRateBytes
   return bytes
 }
+
+/** The heap that a waiting take uses besides its names. `others` wait for the same quota and key. */
+export const waitingTakeBytes = (key: string | null, others: number): number =>
+  L.waitingTakeBytes + (key === null ? 0 : L.waitingKeyBytes) + (others === 0 ? L.waitingQueueBytes : 0)

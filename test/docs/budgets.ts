@@ -1,10 +1,11 @@
 /** The table of memory budgets in deploy.md. */
 import { HTTP_LIMITS } from '#server/http/limits.js'
-import { CLIENT_BYTES as B, type MemoryUse, USE } from '#server/intake/client-memory.js'
+import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
 import { ROW_BYTES } from '#server/machine/heap-bytes.js'
 import { type HeapBudgets, heapBudgets, lendableBytes, quotaCacheSizes } from '#server/member/heap-budgets.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
+import { waitingTakeBytes } from '#server/quota/memory.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 import { table } from './markdown.js'
 
@@ -30,20 +31,33 @@ function fitting(fit: number, max: number): string {
   return count(fit >= max ? max : Math.floor(fit / unit) * unit)
 }
 
-/** The cell for the budget for clients as it is with a full state and with an empty one, if those differ. */
+/** The cell with a full state and with an empty one, if those differ. */
 const range =
-  (cell: (clientBytes: number, budgets: HeapBudgets) => string): Cell =>
+  (cell: (memory: ClientMemory, budgets: HeapBudgets) => string): Cell =>
   (budgets) => {
-    const ends = [0, lendableBytes(budgets)].map((loan) => cell(budgets.clients + loan, budgets))
+    const ends = [0, lendableBytes(budgets)].map((loan) => {
+      const memory = new ClientMemory(budgets.clients, () => loan)
+      memory.resize()
+      return cell(memory, budgets)
+    })
     return [...new Set(ends)].join(' to ')
   }
 
 const clients = (use: MemoryUse, bytes: number, max: number): Cell =>
-  range((clientBytes) => fitting((clientBytes * use.share) / bytes, max))
+  range((memory) => fitting(memory.levelOf(use.share) / bytes, max))
+
+const takes = (bytes: number): Cell =>
+  range((memory, budgets) =>
+    fitting(
+      (budgets.takes + memory.levelOf(USE.waitingTake.share)) / bytes,
+      INTAKE_LIMITS.waitingTakesShare * INTAKE_LIMITS.waitingMax,
+    ),
+  )
 
 const SESSION = B.connection + B.session + NAME_BYTES
 const OPEN_REQUEST = B.connection + B.httpRequest + REQUEST_BYTES
-const TAKE = QUOTA_LIMITS.waitingTakeBytes + 32 * QUOTA_LIMITS.waitingBytesPerChar
+const SHARED_TAKE = waitingTakeBytes(null, 1) + 16 * QUOTA_LIMITS.waitingBytesPerChar
+const KEY_TAKE = waitingTakeBytes('key', 0) + 32 * QUOTA_LIMITS.waitingBytesPerChar
 /** A waiter and its idempotency record fill the state before its request fills the budget for clients. */
 const WAITER = ROW_BYTES.waiter + ROW_BYTES.record
 const { connectionsMax, waitingTakesShare } = HTTP_LIMITS
@@ -53,7 +67,7 @@ const ROWS: readonly (readonly [string, Cell])[] = [
   ['**usage**', size('usage')],
   [
     '**clients** (from a full state to an empty one), which holds any one of:',
-    range((clients, budgets) => size('clients')({ ...budgets, clients })),
+    range(({ bytesMax }, budgets) => size('clients')({ ...budgets, clients: bytesMax })),
   ],
   ['sessions', clients(USE.connection, SESSION, SESSION_LIMITS.sessionsMax)],
   ['sessions with TLS', clients(USE.connection, SESSION + B.tls, SESSION_LIMITS.sessionsMax)],
@@ -62,17 +76,10 @@ const ROWS: readonly (readonly [string, Cell])[] = [
   ['waiting acquires over HTTP', clients(USE.waitingAcquire, OPEN_REQUEST, connectionsMax)],
   [
     'waiting takes over HTTP',
-    clients(USE.waitingTake, OPEN_REQUEST + B.poll + TAKE, waitingTakesShare * connectionsMax),
+    clients(USE.waitingTake, OPEN_REQUEST + B.poll + KEY_TAKE, waitingTakesShare * connectionsMax),
   ],
-  [
-    'waiting takes on sessions',
-    range((clientBytes, { takes }) =>
-      fitting(
-        (takes + clientBytes * USE.waitingTake.share) / TAKE,
-        INTAKE_LIMITS.waitingTakesShare * INTAKE_LIMITS.waitingMax,
-      ),
-    ),
-  ],
+  ['waiting takes on sessions, of a shared quota', takes(SHARED_TAKE)],
+  ['waiting takes on sessions, each for its own key', takes(KEY_TAKE)],
   ['**takes**', size('takes')],
   ['**caches**, which hold:', size('caches')],
   ['IDs of settles and resets', (budgets) => fitting(quotaCacheSizes(budgets).adjustmentIds, QUOTA_LIMITS.keyDedupMax)],

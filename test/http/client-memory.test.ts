@@ -327,7 +327,7 @@ t.test('when the state needs its room, idle connections are closed, and a lease 
   await acquire(1)
   await until(() => memory.bytesMax > BUDGET)
   // Stands in for other clients, up to just below the level at which shedding starts.
-  memory.add(USE.connection, (1 - USE.renewal.share) * memory.bytesMax - memory.bytes - 32_768)
+  memory.add(USE.connection, memory.levelOf(1 - USE.renewal.share) - memory.bytes - 32_768)
   t.equal(memory.resize(), 0)
   for (let n = 2; n < 40; n++) await acquire(n)
   await until(() => !oldest.open && !idle.open && socket.destroyed)

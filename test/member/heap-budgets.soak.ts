@@ -84,6 +84,7 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   'slow readers': { fill: fills.slowReaders, uses: ['state', 'sendBuffers'], rejection: { code: 'closed' } },
   'key takes': takes(fills.keyTakes),
+  'short key takes': takes(fills.shortKeyTakes),
   'shared takes': takes(fills.sharedTakes),
   'allowance takes': { ...takes(fills.allowanceTakes), uses: ['takes', 'clients', 'caches', 'usage'] },
   'key caches': { fill: fills.keyCaches, uses: ['caches'], rejection: null },
@@ -112,7 +113,7 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   'sessions, then state': shed(fills.sessions),
   'HTTP takes, then state': shed(fills.httpTakes),
-  'key takes, then state': shed(fills.keyTakes),
+  'key takes, then state': shed(fills.shortKeyTakes),
   'everything at once': { ...connections(everything), uses: ['state', 'usage', 'clients', 'takes', 'caches'] },
 }
 

@@ -68,9 +68,9 @@ t.test('beside a small state, clients get most of what 0.4.0 held', async (t) =>
     const budgets = heapBudgets(heapMib * MIB)
     const memory = new ClientMemory(budgets.clients, () => lendableBytes(budgets) - stateMib * MIB)
     memory.resize()
-    return Math.floor((USE.connection.share * memory.bytesMax) / bytes)
+    return Math.floor(memory.levelOf(USE.connection.share) / bytes)
   }
   const session = B.connection + B.session + 128
   t.ok(sessionsOf(512, 100, session + B.tls) >= SESSION_LIMITS.sessionsMax)
-  t.ok(sessionsOf(96, 0, session) >= 4_000)
+  t.ok(sessionsOf(96, 0, session) >= 5_400)
 })

@@ -213,7 +213,7 @@ t.test('waiting takes stay within the budget of their member and of the leader',
   const [leader, follower] = [f.leader, f.follower]
   for (const [at, takeBytesMax] of [
     [leader, 20 * L.followerWaiterBytes],
-    [follower, 30 * L.waitingTakeBytes],
+    [follower, 30 * (L.waitingTakeBytes + L.waitingKeyBytes) + L.waitingQueueBytes],
   ] as const) {
     const { replica, clock, telemetry, services } = cluster.members[at]!
     const { random } = cluster

@@ -73,7 +73,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   waiters: 'Acquire requests waiting for a lease, cluster-wide',
   heap_limit_bytes: 'Heap limit for long-lived objects (--max-old-space-size)',
   client_bytes: 'Estimated heap size of connections, watches, waiting requests and requests in flight',
-  client_budget_bytes: "This member's memory budget for those; waiting takes are rejected from 69% of it on",
+  client_budget_bytes: "This member's memory budget for those, including what they may borrow from the state",
   state_bytes: 'Estimated heap size of the replicated state',
   state_budget_bytes: 'Smallest memory budget of any member; above it, writes that grow the state are rejected',
   idempotency_records: 'Idempotency records and ack marks, cluster-wide; flat under a steady load',

@@ -6,7 +6,7 @@ import type { TakeItem } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import { ChurnMap } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { NO_SHARED_MEMORY, type SharedMemory } from '../memory.js'
+import { NO_SHARED_MEMORY, type SharedMemory, waitingTakeBytes } from '../memory.js'
 import type { Waiting } from '../quota-service.js'
 import type { QuotaReplies } from '../replies.js'
 import type { TakeRecipient } from './decision.js'
@@ -68,7 +68,7 @@ export class OpenTakes {
     const item = take.request.items[0]!
     const keys = this.#waiting.get(item.quota) ?? new Map<string | null, Set<Take>>()
     this.#waiting.set(item.quota, keys.set(item.key, (keys.get(item.key) ?? new Set<Take>()).add(take)))
-    this.#budget.count(1, L.waitingTakeBytes, item)
+    this.#budget.count(1, waitingTakeBytes(item.key, keys.get(item.key)!.size - 1), item)
     return true
   }
 
@@ -86,7 +86,7 @@ export class OpenTakes {
     if (!ofKey?.delete(take)) return
     if (ofKey.size === 0) keys!.delete(item.key)
     if (keys!.size === 0) this.#waiting.delete(item.quota)
-    this.#budget.count(-1, L.waitingTakeBytes, item)
+    this.#budget.count(-1, waitingTakeBytes(item.key, ofKey.size), item)
   }
 
   find(to: TakeRecipient, id: number): Take | undefined {

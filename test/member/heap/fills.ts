@@ -166,9 +166,15 @@ export const sessionAcquires: Fill = async (server) => {
   })
 }
 
-function waitingTakes(prefix: string, spec: object, keyOf: (n: number) => string | null): Fill {
+function waitingTakes(
+  prefix: string,
+  spec: object,
+  keyOf: (n: number) => string | null,
+  nameOf: (prefix: string) => string = longName,
+): Fill {
   return async (server) => {
-    const quota = await createQuota(server, prefix, spec)
+    const quota = nameOf(prefix)
+    await server.put(`/v1/quotas/${quota}`, spec)
     const sessionOf = spreadOverSessions(server)
     return repeat(256, async (n) => {
       const session = await sessionOf(n)
@@ -179,6 +185,8 @@ function waitingTakes(prefix: string, spec: object, keyOf: (n: number) => string
 }
 
 export const keyTakes = waitingTakes('keys', { perKey: true, ...WAITING_RATE }, longText)
+/** Short keys, whose estimate has no slack. */
+export const shortKeyTakes = waitingTakes('short', { perKey: true, ...WAITING_RATE }, String, String)
 export const sharedTakes = waitingTakes('shared', { bandwidths: [{ tokens: 20, perMs: 1_000 }] }, () => null)
 export const allowanceTakes = waitingTakes(
   'allowance',
