@@ -63,7 +63,8 @@ const CASES: Readonly<Record<string, Case>> = {
   'sessions with TLS': { ...connections(fills.sessions), tls: true },
   'gateway connections': { fill: fills.gatewayConnections, uses: ['clients'], rejection: { code: 'closed' } },
   'event streams': clients(fills.eventStreams, 'watches'),
-  watches: clients(fills.watches, 'watches'),
+  // Their maximum fits the budget. The next case fills the budget.
+  watches: { ...clients(fills.watches, 'watches'), rejection: limit(/at most 10000 watches/) },
   'pool watches': clients(fills.poolWatches, 'watches'),
   'HTTP acquires': {
     ...clients(fills.httpAcquires, 'waiting acquires'),
