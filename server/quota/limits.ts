@@ -65,8 +65,8 @@ export const QUOTA_LIMITS = {
   /** Added to a take for a key, and to the first that waits for a key or a shared quota, which opens its queue. */
   waitingKeyBytes: 900,
   waitingQueueBytes: 1_100,
-  /** Like `waitingTakeBytes`, for a follower's take in the leader's queue. */
-  followerWaiterBytes: 1_000,
+  /** The heap that a follower's take uses at the leader. It includes a queue, since each take may have its own key. */
+  followerWaiterBytes: 1_800,
   /** The heap that each character of its names uses, in all copies. */
   waitingBytesPerChar: 5,
   /** Maximum number of waiting takes that are resumed in one event-loop iteration. */
