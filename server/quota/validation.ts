@@ -75,7 +75,7 @@ export class QuotaValidator {
 
   /**
    * Whether a cached rejection should be rechecked, because tokens may have been returned since. This allows at most
-   * one draw per cycle for a shared quota, which a take may join until it returns, and one request to the leader per `keyRejectionTtlMs` for a key.
+   * one draw per cycle for a shared quota, which a take may join until it returns. For a key, see `KeyAccount.isStale`.
    */
   shouldRecheck({ needs, awaiting }: TokenRequest, nowMs: number): boolean {
     for (const { account, least } of needs) {
