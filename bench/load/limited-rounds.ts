@@ -82,10 +82,10 @@ async function runRound(etcd: EtcdCluster, load: ClusterLoad, seconds: number): 
 
 async function measureGroup(bench: Bench, etcd: EtcdCluster, rows: readonly Row[]): Promise<Figure[]> {
   const runs = rows.map((row) => ({ row, rounds: [] as ScalingRound[] }))
-  for (let round = 0; round < ROUNDS; round++) {
+  for (let round = 0; round < ROUNDS.counted; round++) {
     // The order changes, so that no row always runs first.
     for (const { row, rounds } of rotated(runs, round)) {
-      rounds.push(await runRound(etcd, row.loadOf(round), bench.seconds / ROUNDS))
+      rounds.push(await runRound(etcd, row.loadOf(round), bench.seconds / ROUNDS.counted))
       bench.progress(`${row.name}, round ${round + 1}: ${formatNumber(rounds[round]!.succeededPerS)} /s`)
     }
   }

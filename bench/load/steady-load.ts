@@ -1,7 +1,7 @@
-/** Measures loads in their steady state: warms each until it is flat, then alternates their rounds. */
+/** Measures loads in their steady state: warms each until it is flat, then alternates their rounds until they agree. */
 import { cpuOfAll, measureCpu } from '../measure/cpu.js'
 import { Latency, median } from '../measure/latency.js'
-import { ROUNDS, warmUpState } from '../measure/steady.js'
+import { agreeingRounds, ROUNDS, warmUpState } from '../measure/steady.js'
 import { type Figure, formatNumber, type Steadiness } from '../report/report.js'
 import type { Bench } from '../scenario.js'
 import { closedLoop, type LoadResult, type Unit } from './driver.js'
@@ -26,16 +26,17 @@ export interface Load {
   readonly name: string
   /** The server processes. */
   readonly pids: readonly number[]
-  /** The statistic that the load is meant to measure. */
+  /** The statistic on which the rounds must agree. */
   readonly main: 'perS' | 'p50' | 'serverUs'
   /** The length of the warm-up's windows. Default: that of a round. */
   readonly windowSeconds?: number
   run(window: Window): Promise<WindowResult>
 }
 
-/** Medians over the rounds, except `p99`, which is over all operations of all rounds. */
+/** Medians over the counted rounds, except `p99`, which is over all operations of all rounds. */
 export interface Measured extends Statistics {
   readonly main: Load['main']
+  /** All rounds, counted or not. */
   readonly rounds: readonly Statistics[]
   readonly steadiness: Steadiness
 }
@@ -99,7 +100,7 @@ export async function measureSteady<const Loads extends readonly Load[]>(
   { seconds, progress }: Pick<Bench, 'seconds' | 'progress'>,
   loads: Loads,
 ): Promise<{ [I in keyof Loads]: Measured }> {
-  const roundSeconds = seconds / ROUNDS
+  const roundSeconds = seconds / ROUNDS.counted
   const runs = []
   for (const load of loads)
     runs.push({
@@ -108,13 +109,18 @@ export async function measureSteady<const Loads extends readonly Load[]>(
       rounds: [] as Round[],
       latency: new Latency(),
     })
-  // The order reverses, so that a service's background work does not always slow the same neighbor.
-  for (let round = 0; round < ROUNDS; round++)
-    for (const { load, rounds, latency } of round % 2 === 0 ? runs : runs.toReversed())
+  for (let round = 1; round <= ROUNDS.max; round++) {
+    // The order reverses, so that a service's background work does not always slow the same neighbor.
+    for (const { load, rounds, latency } of round % 2 === 1 ? runs : runs.toReversed())
       rounds.push(await runRound(load, roundSeconds, latency))
+    if (runs.every(({ load, rounds }) => agreeingRounds(rounds, (one) => one[load.main]) !== null)) break
+  }
   return runs.map(({ load: { name, main }, warmUp, rounds, latency }): Measured => {
-    const of = (statistic: Statistic): number => median(rounds.map((round) => round[statistic]))
-    progress(`${name}: ${formatNumber(of(main))} ${UNITS[main]}, after a warm-up of ${formatNumber(warmUp.seconds)} s`)
+    const counted = agreeingRounds(rounds, (one) => one[main]) ?? rounds
+    const of = (statistic: Statistic): number => median(counted.map((one) => one[statistic]))
+    progress(
+      `${name}: ${formatNumber(of(main))} ${UNITS[main]}, after a warm-up of ${formatNumber(warmUp.seconds)} s and ${rounds.length} rounds`,
+    )
     return {
       perS: of('perS'),
       p50: of('p50'),

@@ -1,4 +1,5 @@
-/** The rules that decide when a load is warm, and how many rounds follow. They are the same for every service. */
+/** The rules that decide when a load is warm, and when its rounds agree. They are the same for every service. */
+import { median } from './latency.js'
 
 export const WARM_UP = {
   windowsMin: 6,
@@ -7,8 +8,13 @@ export const WARM_UP = {
   fallMax: 0.05,
 } as const
 
-/** How many rounds make a figure. Noise never adds rounds: it shows in the range over fresh starts. */
-export const ROUNDS = 5
+export const ROUNDS = {
+  /** How many consecutive rounds make a figure. */
+  counted: 5,
+  /** Rounds are added until each load has that many that agree, up to this total. */
+  max: 25,
+  spreadMax: 0.25,
+} as const
 
 const mean = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0) / values.length
 
@@ -22,4 +28,25 @@ export function warmUpState(cpuUs: readonly number[]): 'warming' | 'flat' | 'out
   const [before, last] = [mean(cpuUs.slice(-2 * third, -third)), mean(cpuUs.slice(-third))]
   if (last >= (1 - WARM_UP.fallMax) * before) return 'flat'
   return cpuUs.length < WARM_UP.windowsMax ? 'warming' : 'out of time'
+}
+
+/**
+ * The range of the rounds as a fraction of their median. The best and the worst round are ignored: one garbage
+ * collection or slow sync spoils a round without moving the median.
+ */
+export function spread(rounds: readonly number[]): number {
+  const middle = rounds.toSorted((a, b) => a - b).slice(1, -1)
+  const range = middle.at(-1)! - middle[0]!
+  return range === 0 ? 0 : range / median(middle)
+}
+
+export const roundsAgree = (rounds: readonly number[]): boolean => spread(rounds) <= ROUNDS.spreadMax
+
+/** The latest consecutive rounds that agree, or null. Rounds that were added for another load cannot undo an agreement. */
+export function agreeingRounds<Round>(rounds: readonly Round[], figureOf: (round: Round) => number): Round[] | null {
+  for (let end = rounds.length; end >= ROUNDS.counted; end--) {
+    const counted = rounds.slice(end - ROUNDS.counted, end)
+    if (roundsAgree(counted.map(figureOf))) return counted
+  }
+  return null
 }

@@ -9,12 +9,12 @@ export interface PlannedStep {
 }
 
 export const PLAN: readonly PlannedStep[] = [
-  { scenario: 'peers', seconds: 1, repeats: 3 },
-  { scenario: 'libraries', seconds: 1, repeats: 3 },
-  { scenario: 'quota', seconds: 1, repeats: 3 },
-  { scenario: 'allowance', seconds: 1.25, repeats: 3 },
-  { scenario: 'follower', seconds: 1 },
-  { scenario: 'gateway', seconds: 1, repeats: 3 },
+  { scenario: 'peers', seconds: 2, repeats: 3 },
+  { scenario: 'libraries', seconds: 2, repeats: 3 },
+  { scenario: 'quota', seconds: 2, repeats: 3 },
+  { scenario: 'allowance', seconds: 2.5, repeats: 3 },
+  { scenario: 'follower', seconds: 2 },
+  { scenario: 'gateway', seconds: 2, repeats: 3 },
   { scenario: 'memory', seconds: 1 },
   { scenario: 'check', seconds: 1 },
   // Five failovers of each kind.

@@ -1,4 +1,5 @@
 /** The reasons why figures are not fit to publish. */
+import { disagreements } from '../report/report.js'
 import { BUSY_CORES } from './idle.js'
 import type { Results } from './results.js'
 
@@ -15,8 +16,8 @@ export function wrongNode(version: string, dockerfile: string): string | null {
 }
 
 /** What makes the figures of a run unreliable. */
-export function problemsOf({ busyCores }: Pick<Results, 'busyCores'>): string[] {
+export function problemsOf({ busyCores, scenarios }: Pick<Results, 'busyCores' | 'scenarios'>): string[] {
   const most = Math.max(...busyCores)
   const busy = `the machine is busy: other processes use ${most.toFixed(2)} cores, and the limit is ${BUSY_CORES}`
-  return most > BUSY_CORES ? [busy] : []
+  return [...(most > BUSY_CORES ? [busy] : []), ...scenarios.flatMap(disagreements)]
 }

@@ -5,6 +5,7 @@
 import { join, parse } from 'node:path'
 import type { BaselineFigures } from '../measure/baseline.js'
 import { median } from '../measure/latency.js'
+import { agreeingRounds } from '../measure/steady.js'
 import { type Chart, renderSvg } from './svg-chart.js'
 
 /**
@@ -24,7 +25,7 @@ export interface Target {
 export interface Steadiness {
   /** `flat` is false if the time limit ended the warm-up. `cpuUs` is the CPU time per operation in each window. */
   readonly warmUp: { readonly seconds: number; readonly flat: boolean; readonly cpuUs: readonly number[] }
-  /** The value in every round. */
+  /** The value in every round. Only the latest that agree count. */
   readonly rounds: readonly number[]
   /** Operations that failed after the warm-up. Their rounds were repeated. */
   readonly failed: number
@@ -157,6 +158,18 @@ export function formatRatio({ value, values }: Pick<Finding, 'value' | 'values'>
   return Number.isFinite(value) ? `${formatNumber(value)}x${values.length > 1 ? range : ''}` : formatNumber(value)
 }
 
+/** Describes each figure whose rounds never agreed. */
+export function disagreements({ scenario, findings }: ScenarioReport): string[] {
+  return findings.flatMap(({ name, unit, steadiness = [] }) =>
+    steadiness
+      .map(({ rounds }) => rounds)
+      .filter((rounds) => agreeingRounds(rounds, Number) === null)
+      .map(
+        (rounds) => `the rounds of "${name}" in ${scenario} disagree: ${rounds.map(formatNumber).join('; ')} ${unit}`,
+      ),
+  )
+}
+
 /** Describes each figure whose warm-up was ended by its time limit, or that had failed operations afterward. */
 export function caveats({ scenario, findings }: ScenarioReport): string[] {
   return findings.flatMap(({ name, steadiness = [] }) =>
@@ -169,7 +182,8 @@ export function caveats({ scenario, findings }: ScenarioReport): string[] {
   )
 }
 
-const warningsOf = (report: ScenarioReport): string[] => caveats(report).map((warning) => `Warning: ${warning}.`)
+const warningsOf = (report: ScenarioReport): string[] =>
+  [...caveats(report), ...disagreements(report)].map((warning) => `Warning: ${warning}.`)
 
 const BASE_TEXT: Record<Base, string> = {
   'synced batch': 'x synced batch',

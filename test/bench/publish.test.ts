@@ -72,15 +72,16 @@ function withRounds(rounds: number[], flat = true, failed = 0): ScenarioReport {
   return { scenario: 'peers', findings: [{ name: 'cycles', unit: '/s', steadiness }] } as unknown as ScenarioReport
 }
 
-t.test('a busy machine is a problem, and an unfinished warm-up is a caveat', async (t) => {
+t.test('a busy machine and disagreeing rounds are problems, and an unfinished warm-up is a caveat', async (t) => {
   const settled = withRounds([1, 2, 3, 10, 10, 10, 11, 11], false, 3)
-  t.strictSame(problemsOf({ busyCores: [0.01, 0.2] }), [])
+  t.strictSame(problemsOf({ busyCores: [0.01, 0.2], scenarios: [settled] }), [])
   t.strictSame(caveats(settled), [
     '"cycles" in peers was still warming up after 16 s',
     '"cycles" in peers had 3 failed operations, whose rounds were repeated',
   ])
-  t.strictSame(problemsOf({ busyCores: [0.01, 0.5] }), [
+  t.strictSame(problemsOf({ busyCores: [0.01, 0.5], scenarios: [withRounds([1, 2, 3, 4, 5])] }), [
     'the machine is busy: other processes use 0.50 cores, and the limit is 0.2',
+    'the rounds of "cycles" in peers disagree: 1; 2; 3; 4; 5 /s',
   ])
 })
 

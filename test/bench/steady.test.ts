@@ -1,7 +1,7 @@
 import type { LoadResult } from '#bench/load/driver.js'
 import { compare } from '#bench/load/side-by-side.js'
 import { type Load, measureSteady } from '#bench/load/steady-load.js'
-import { warmUpState } from '#bench/measure/steady.js'
+import { roundsAgree, spread, warmUpState } from '#bench/measure/steady.js'
 import t from '#tap'
 
 /** Returns how many windows the warm-up takes, and how it ends. */
@@ -39,6 +39,14 @@ t.test('a fall of 3% per window is not flat, and the warm-up ends at its limit',
   )
 })
 
+t.test('rounds agree if all but the best and the worst lie within 25%', async (t) => {
+  t.equal(spread([100, 5, 110, 900, 90]), 0.2)
+  t.ok(roundsAgree([100, 5, 115, 900, 90]))
+  t.notOk(roundsAgree([100, 5, 116, 900, 90]))
+  t.notOk(roundsAgree([100, 100, 100, 50, 50]), 'two slow rounds')
+  t.ok(roundsAgree([0, 0, 0, 0, 0]))
+})
+
 /** A load whose rounds have these latencies. Its warm-up is told apart by the length of its windows. */
 function scripted(p50At: (round: number) => number, failedAt = (_round: number) => 0): Load {
   let round = 0
@@ -53,19 +61,36 @@ function scripted(p50At: (round: number) => number, failedAt = (_round: number) 
 }
 const bench = { seconds: 5, progress() {} }
 
-t.test('loads alternate for five rounds, however noisy they are', async (t) => {
+t.test('rounds are added until the last five agree, up to a limit', async (t) => {
+  const [settling] = await measureSteady(bench, [scripted((round) => [9, 8, 7][round] ?? 2)])
+  t.strictSame(settling.steadiness.rounds, [9, 8, 7, 2, 2, 2, 2])
+  t.equal(settling.p50, 2)
+  const [erratic] = await measureSteady(bench, [scripted((round) => 1 + (round % 2))])
+  t.equal(erratic.steadiness.rounds.length, 25)
+})
+
+t.test('a load continues until its neighbor agrees too, and keeps its own agreeing rounds', async (t) => {
+  const [early, late] = await measureSteady(bench, [
+    scripted((round) => (round < 5 ? 3 : 10 * round)),
+    scripted((round) => [90, 60, 30, 10][round] ?? 2),
+  ])
+  t.strictSame(early.steadiness.rounds, [3, 3, 3, 3, 3, 50, 60, 70])
+  t.strictSame([early.p50, late.p50], [3, 2])
+})
+
+t.test('loads alternate', async (t) => {
   const order: string[] = []
   await measureSteady(
     bench,
-    ['a', 'b'].map((name) => scripted(() => order.push(name) ** 3)),
+    ['a', 'b'].map((name) => scripted(() => 100 + order.push(name))),
   )
   t.equal(order.join(''), 'abbaabbaab')
 })
 
 t.test('a ratio pairs the rounds, and uses the best configuration of a service', async (t) => {
   const load = (name: string, p50s: number[]): Load => ({ ...scripted((round) => p50s[round]!), name })
-  const slow = [9, 9, 9, 9, 9]
-  const loads = [load('a', [2, 4, 6, 1, 1]), load('b', slow), load('b', [1, 2, 3, 4, 5]), load('b', slow)]
+  const slow = [90, 90, 90, 90, 90]
+  const loads = [load('a', [20, 22, 24, 19, 19]), load('b', slow), load('b', [10, 11, 12, 13, 14]), load('b', slow)]
   const figures = await compare(bench, {
     workload: 'lone',
     loads,
@@ -76,7 +101,7 @@ t.test('a ratio pairs the rounds, and uses the best configuration of a service',
   })
   t.strictSame(
     figures.filter(({ name }) => name.endsWith('p50')).map(({ name, value }) => `${name} = ${value}`),
-    ['a: lone, p50 = 2', 'b: lone, p50 = 3', 'a / b: lone, p50 = 2'],
+    ['a: lone, p50 = 20', 'b: lone, p50 = 12', 'a / b: lone, p50 = 2'],
   )
 })
 
