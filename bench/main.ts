@@ -5,7 +5,6 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { COSTS_ABOUT, runCosts } from './costs/costs.js'
 import { BENCH } from './limits.js'
 import { profileDriver, profilesText } from './measure/profile.js'
 import { type Options, parseOptions, UsageError, usage } from './options.js'
@@ -19,6 +18,9 @@ import { runScenario } from './run.js'
 import { SCENARIOS } from './scenarios/index.js'
 import { runIsolated } from './system/isolate.js'
 import { currentNetwork, networkUnavailable, rerunInNetwork } from './system/network.js'
+
+const COSTS_ABOUT =
+  'CPU time of each command and read, by the size of the state; flags: --only REGEXP, --shrink, --assert'
 
 const progress = (text: string) => void process.stderr.write(`  ${text}\n`)
 
@@ -65,7 +67,8 @@ async function main(argv: readonly string[]): Promise<number> {
     [...excluded, 'costs'],
   )
   try {
-    if (argv[0] === 'costs') return await runCosts(argv.slice(1))
+    // It loads on demand, because it imports server modules that other revisions may lack.
+    if (argv[0] === 'costs') return await (await import('./costs/costs.js')).runCosts(argv.slice(1))
     const options = parseOptions(
       argv,
       SCENARIOS.map(({ name }) => name),

@@ -12,9 +12,6 @@ import { divided, FilledCluster, MAXIMUM } from './cluster.js'
 import { COMMAND_CASES } from './command-cases.js'
 import { OTHER_CASES, READ_CASES } from './read-cases.js'
 
-export const COSTS_ABOUT =
-  'CPU time of each command and read, by the size of the state; flags: --only REGEXP, --shrink, --assert'
-
 const ROUNDS = { warmUp: 10, counted: 15 }
 /** Executions in one round. */
 const BATCH = 20
