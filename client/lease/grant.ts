@@ -207,7 +207,8 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.renewal?.abandon()
     this.renewal = null
     if (this.#loss !== null) (this.#lossContext ?? NO_CONTEXT).runInAsyncScope(() => this.#loss!.abort(this.lost))
-    else this.#callLossListeners()
+    // Even if there is a signal: one that was created by a subscriber to this grant's end calls no listeners.
+    this.#callLossListeners()
   }
 
   /** Ends the grant because the cluster reported its end. */
@@ -276,7 +277,11 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   }
 
   #callLossListeners(): void {
-    if (this.#lossListeners !== null) for (const listener of this.#lossListeners) listener()
+    if (this.#lossListeners === null) return
+    for (const listener of this.#lossListeners) {
+      this.#lossListeners.delete(listener)
+      listener()
+    }
   }
 
   #explainStalls(reason: LossReason): string | null {

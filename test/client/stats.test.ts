@@ -80,3 +80,23 @@ t.test('subscribers receive request, retry, connection and lease events', async 
   t.equal(events.length, 8, 'no event arrives after unsubscribing')
   await world.time.until(client.close())
 })
+
+t.test("the work's signal aborts if a subscriber first asks for the lease's signal when it is lost", async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  const aborted: boolean[] = []
+  const running = client.withLease('n', { ttl: 1_000 }, async (lease, signal) => {
+    await new Promise<void>((resolve) => {
+      const listen = (): void => {
+        unsubscribe('leasehold:lease', listen)
+        aborted.push(lease.lostSignal().aborted)
+        resolve()
+      }
+      subscribe('leasehold:lease', listen)
+    })
+    aborted.push(signal.aborted)
+  })
+  await world.time.until(running)
+  t.strictSame(aborted, [true, true])
+  await world.time.until(client.close())
+})
