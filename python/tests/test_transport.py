@@ -130,12 +130,24 @@ class TransportTest(Case):
         chunked = b'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{"t\r\n8;x\r\naken":1}\r\n0\r\n\r\n'
         self.assertTrue(self.take(Stub(self, lambda request: chunked).url)())
 
+    def test_interim_responses_are_skipped(self):
+        interim = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"
+        self.assertTrue(self.take(Stub(self, lambda request: interim * 4 + TAKEN).url)())
+
+    def test_a_body_without_a_length_ends_with_its_connection(self):
+        whole = b'HTTP/1.1 200 OK\r\n\r\n{"taken":1}'
+        take = self.take(Stub(self, lambda request: whole, close_after_response=True).url)
+        self.assertTrue(take() and take())
+        self.fails("UNREACHABLE", self.take(Stub(self, lambda request: whole[:-1], close_after_response=True).url))
+
     def test_malformed_and_oversized_responses_are_failures(self):
         ok = b"HTTP/1.1 200 OK\r\n"
         for reply, detail in (
             (ok + b"Content-Length: 99999999999\r\n\r\n", "too large"),
             (ok + b"Transfer-Encoding: chunked\r\n\r\n" + (b"100000\r\n" + b"x" * 2**20 + b"\r\n") * 9, "too large"),
             (ok + b"x" * 200_000, "too large"),
+            (ok + b"\r\n" + b"x" * 9 * 2**20, "too large"),
+            (b"HTTP/1.1 100 Continue\r\n\r\n" * 9 + TAKEN, "too many interim"),
             (ok + b"Content-Length: -1\r\n\r\n", "not HTTP"),
             (b"SSH-2.0\r\n\r\n", "not HTTP"),
             (ok + b"Content-Length: 100000\r\n\r\n" + b"[" * 100_000, "not from a Leasehold member"),

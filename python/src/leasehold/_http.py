@@ -28,10 +28,11 @@ T = TypeVar("T")
 
 _HEAD_MAX = 64 * 1024
 _BODY_MAX = 8 * 1024 * 1024
+_INTERIM_MAX = 8  # A proxy may send 1xx responses before the final one.
 _LATE_REST_MAX = 0.1  # How long the rest of a late response may take.
 _FIRST_WAIT = 0.05  # Waits begin short, so that a stall of this process can be told from a slow response.
 _IDLE_MAX = 30.0  # Members close idle connections after 65 s, and most proxies after 60 s.
-_STATUS_LINE = re.compile(r"HTTP/1\.[01] ([2-5]\d\d)(?: .*)?")
+_STATUS_LINE = re.compile(r"HTTP/1\.[01] ([1-5]\d\d)(?: .*)?")
 _CHUNK_SIZE = re.compile(r"([0-9a-fA-F]{1,8})(?:;.*)?")
 _CONTENT_LENGTH = re.compile(r"([0-9]{1,15})")
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()
@@ -123,8 +124,12 @@ class Connection:
         return await self._response()
 
     async def _response(self) -> tuple[int, dict[str, str], bytes]:
-        first, *lines = (await self._read_until(b"\r\n\r\n")).split("\r\n")
-        status = int(_match(_STATUS_LINE, first))
+        for _ in range(_INTERIM_MAX + 1):
+            first, *lines = (await self._read_until(b"\r\n\r\n")).split("\r\n")
+            if (status := int(_match(_STATUS_LINE, first))) >= 200:
+                break
+        else:
+            raise NetworkError("too many interim responses")
         headers = {}
         for line in lines:
             name, _, value = line.partition(":")
@@ -136,8 +141,10 @@ class Connection:
             while size := int(_match(_CHUNK_SIZE, await self._read_until(b"\r\n")), 16):
                 body += (await self._read(size + 2, _BODY_MAX - len(body)))[:-2]
             await self._read_until(b"\r\n")
+        elif "content-length" in headers:
+            body = await self._read(int(_match(_CONTENT_LENGTH, headers["content-length"])), _BODY_MAX)
         else:
-            body = await self._read(int(_match(_CONTENT_LENGTH, headers.get("content-length", ""))), _BODY_MAX)
+            return status, headers, await self._read_until_closed()
         if first.startswith("HTTP/1.1") and headers.get("connection", "").lower() != "close" and not self._buffer:
             self._idle_until = time.monotonic() + _IDLE_MAX
         return status, headers, bytes(body)
@@ -193,14 +200,22 @@ class Connection:
             await self.runtime.ready(self._socket, write, min(left, step))
             step *= 4
 
-    async def _receive(self) -> None:
+    async def _receive(self, may_close: bool = False) -> bool:
+        """Returns False if the peer has closed the connection."""
         if self._tls is None:
             data = await self._when_ready(self._socket.recv, 65536)
         else:
             data = await self._through_tls(self._tls.read, 65536)
-        if not data:
+        if not data and not may_close:
             raise NetworkError("the connection was closed before the response was complete")
         self._buffer += data
+        return bool(data)
+
+    async def _read_until_closed(self) -> bytes:
+        while await self._receive(may_close=True):
+            if len(self._buffer) > _BODY_MAX:
+                raise NetworkError("the response is too large")
+        return bytes(self._buffer)
 
     async def _read_until(self, separator: bytes) -> str:
         while (end := self._buffer.find(separator)) < 0:
@@ -222,5 +237,5 @@ class Connection:
 def _match(pattern: re.Pattern[str], text: str) -> str:
     match = pattern.fullmatch(text)
     if match is None:
-        raise NetworkError("the response is not HTTP/1.1 with a length; check the endpoint's scheme and port")
+        raise NetworkError("the response is not HTTP/1.1; check the endpoint's scheme and port")
     return match[1]
