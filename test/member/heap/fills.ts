@@ -140,11 +140,20 @@ export const httpAcquires: Fill = async (server) => {
 export const httpTakes: Fill = async (server) => {
   const quota = await createQuota(server, 'http', { perKey: true, ...WAITING_RATE })
   const session = await server.session()
-  return openUntilRejected(server, async (n) => {
+  let opened = 0
+  const open = async (): Promise<OpenRequest> => {
+    const n = opened++
     await first(session, OP.take, takeFields(quota, longText(n)))
     const headers = [`Idempotency-Key: ${longName(n)}`, `Leasehold-Poll-Ms: ${HOUR_MS}`]
     return server.send(`POST /v1/quotas/${quota}/take`, { key: longText(n), waitMs: HOUR_MS }, headers)
-  })
+  }
+  // If a request fits but the record of its poll does not, the take path rejects it instead of the HTTP layer. Its
+  // connection then stays open, and a few of those use up the difference.
+  for (let pass = 1, count = 0; ; pass++) {
+    const { count: accepted, rejection } = await openUntilRejected(server, open)
+    count += accepted
+    if (pass === 8 || !rejection?.detail.includes('budget for waiting takes')) return { count, rejection }
+  }
 }
 
 /** A session has a maximum of its own, so each gets only some of the requests. */
