@@ -87,7 +87,9 @@ function judgeJoin({ keys }: EtcdSession, survey: Survey, mayCreate: boolean): V
   if (survey.views.some(hasCluster))
     return { waitingFor: `only a copy of a cluster is reachable: ${describeViews(survey.views)}. Check --etcd` }
   if (mayCreate && survey.views.every(({ control }) => control.cluster === null)) return vacancy(survey)
-  return unserved
+  return {
+    waitingFor: `${unserved.waitingFor}. If this member should import one, check --data: its directory has none`,
+  }
 }
 
 /** Resolves with the id of the cluster under the prefix, which it creates if no endpoint has one. */

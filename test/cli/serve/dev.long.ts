@@ -98,7 +98,7 @@ t.test('dev exits with the reason if a member cannot start', async (t) => {
   const second = await leasehold(['dev', '--data', `${data}2`, '--port', String(port), '--members', '1'])
   t.equal(second.code, 1)
   t.match(second.out, /^n1 \| leasehold: 127\.0\.0\.1:\d+ is in use/m)
-  t.match(second.err, /not all members could start/)
+  t.match(second.err, /not all members could start.* use --port/)
 })
 
 t.test('dev --etcd keeps its data, and ends etcd on Ctrl-C and when it is killed', { skip }, async (t) => {

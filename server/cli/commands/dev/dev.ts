@@ -150,7 +150,8 @@ class DevCluster {
     await this.#demo
     for (const node of this.#etcd) node.stop()
     await Promise.all(this.#etcd.map(({ done }) => done))
-    if (this.#failed) throw new CliError(EXIT.rejected, 'not all members could start: see above')
+    if (this.#failed)
+      throw new CliError(EXIT.rejected, 'not all members could start: see above. To change their addresses, use --port')
     if (!requested) throw new CliError(EXIT.rejected, 'all members have exited')
   }
 
