@@ -487,7 +487,8 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
     const single = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=single']
     await t.rejects(plane.helm(single), /installed with mode raft/, 'an upgrade cannot change the mode')
-    await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])
+    // Helm 4's default way to wait can fail while a resource is still terminating.
+    await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait=legacy'])
     // The bootstrap Job, which does not run here, would have made the release its owner.
     await plane.request('DELETE', '/api/v1/namespaces/leasehold/configmaps/leasehold-bootstrapped')
     const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
