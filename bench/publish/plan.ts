@@ -1,4 +1,4 @@
-/** The scenarios of a published run. They take about 22 minutes on two idle cores. */
+/** The scenarios of a published run. They take about 42 minutes on two idle cores. */
 
 export interface PlannedStep {
   readonly scenario: string
