@@ -152,7 +152,8 @@ export class PartitionWorker<State> implements TenureOwner {
     const kept = [...this.#tenures].filter((tenure) => tenure.kept)
     if (kept.some(({ partition }) => !this.isSuspended(partition))) return kept
     if (kept.length > 0) this.timedOut()
-    if (this.#health.kind !== 'suspect') return kept
+    // A call under a valid lease can still time out, and that must not count as a failed retry.
+    if (this.#health.kind !== 'suspect' || [...this.#tenures].some(({ inCall }) => inCall)) return kept
     // A single pause of the process also times calls out, but then they return, or the membership has ended too.
     const excused = this.#timesStuck === 0 && (this.#abandoned.isEmpty || this.#group.lapsed)
     const backoff = 2 ** Math.min(Math.max(0, this.#timesStuck++ - 1), 6)

@@ -5,6 +5,7 @@ import contextvars
 import importlib.util
 import threading
 import unittest
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest import mock
@@ -228,6 +229,30 @@ class Calls(PartitionCase):
         self.assertEqual((hung.owned, len(leases), self.held()), ({}, 2, [1, 1]))
         with mock.patch("leasehold._partitions.worker.time", SimpleNamespace(monotonic=lambda: 1e12)):
             until(lambda: self.held() == [1, 2])
+
+    def test_calls_that_time_out_one_after_the_other_are_retried(self):
+        rounds = []
+
+        async def work(partition, lease, ending, state):
+            rounds.append(SimpleNamespace(lease=lease, ending=ending))
+            await (asyncio.Event() if len(rounds) <= 2 else ending).wait()
+
+        slow = self.start(work, count=2)
+        until(lambda: len(rounds) == 2)
+        self.start(count=2)
+        until(lambda: any(one.ending.is_set() for one in rounds))
+        kept, moving = sorted(rounds, key=lambda one: one.ending.is_set())
+        with (
+            mock.patch.object(Group, "acquire_partitions", return_value=[]),
+            mock.patch.object(Group, "workers", autospec=True, side_effect=Group.workers) as reads,
+        ):
+            for one in (kept, moving):
+                expire(one.lease)
+                reads.reset_mock()
+                # Both workers poll a few times.
+                until(lambda: sum(n > 2 for n in Counter(call.args for call in reads.call_args_list).values()) == 2)
+        self.assertNotIn("has left the group", str(slow.errors))
+        until(lambda: len(rounds) == 3)
 
     def test_a_worker_whose_rounds_end_only_when_asked_to_hands_over(self):
         joined = threading.Event()

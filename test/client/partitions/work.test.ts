@@ -170,6 +170,21 @@ for (const renewFor of [undefined, '8s'] as const) {
   }
 }
 
+// From just after `renewFor` to well after the expiry, in steps that are shorter than the time between two polls.
+for (let slowMs = 2_100; slowMs <= 5_100; slowMs += 200) {
+  testFleet(`a worker has its share again soon after one round of ${slowMs} ms`, async (t, fleet, cluster) => {
+    const options = { count: 2, ttl: '2s', renewFor: '2s' } as const
+    let slowRounds = 0
+    await fleet.start(1, options, () => (slowRounds-- > 0 ? fleet.sleep(slowMs).then(() => 'idle') : 'idle'))
+    await fleet.start(1, options)
+    slowRounds = 1
+    await cluster.advance(slowMs + 3_000)
+    t.match(fleet.errors[0], /longer than renewFor/)
+    t.strictSame(fleet.shares, [1, 1])
+    t.strictSame(await fleet.runningDuring(1_000), [0, 1])
+  })
+}
+
 testFleet('rare hangs never suspend a partition', async (t, fleet, cluster) => {
   let hangs = 0
   await fleet.start(1, { count: 1 }, () => (hangs-- > 0 ? hang() : 'idle'))

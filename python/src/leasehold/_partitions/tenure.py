@@ -64,6 +64,11 @@ class Tenure:
         return self.in_call and self.grant.remaining() == 0
 
     @property
+    def may_time_out(self) -> bool:
+        """Whether a call is running, and its lease is valid or the signal of its loss is still to come."""
+        return self.in_call and (self.grant.remaining() > 0 or not self._ended)
+
+    @property
     def should_cancel(self) -> bool:
         """Whether the lease was lost under the running call of a task."""
         cancelable = self._task is not None and not self.canceled and self._call_began == "under the lease"

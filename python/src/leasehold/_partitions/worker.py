@@ -236,7 +236,8 @@ class Worker:
                 return kept
             if kept:
                 self._timed_out()
-            if self._health == "suspect":
+            # A later timeout of a call that is already running must not count as a failed retry.
+            if self._health == "suspect" and not any(tenure.may_time_out for tenure in self._tenures):
                 # One pause of the process also times calls out, but then they return, or the membership has ended too.
                 # A task is canceled before it can return.
                 hangs = any(self._abandoned.values()) and not self.options.is_async and not self.group.lapsed
