@@ -2,9 +2,10 @@
  * A minimal HTTP server that holds the client port until the real API takes over. It answers `/healthz` with 200 and
  * everything else with 503 and the reason. It has no access to the cluster, and discards request bodies.
  */
+import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Server as HttpsServer } from 'node:https'
-import type { AddressInfo } from 'node:net'
+import { type AddressInfo, Server as TcpServer } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
 import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
@@ -24,6 +25,8 @@ export class StartupResponder {
   #port: number
   readonly #tlsPort: TlsClientPort | null
   #server: Server | HttpsServer | null = null
+  /** The servers that no longer listen, but may still have connections. */
+  readonly #draining = new Set<Server | HttpsServer>()
   #status = 'starting'
 
   /** With a null `tlsPort`, it serves plain HTTP. */
@@ -75,14 +78,28 @@ export class StartupResponder {
     this.#status = status
   }
 
-  /** Resolves once the port is free. Idempotent; the responder can be reopened. */
-  async close(): Promise<void> {
+  /**
+   * Frees the port at once. Connections that were accepted still get their response: without one, a client cannot know
+   * that its request was not executed. Idempotent; the responder can be reopened.
+   */
+  stopListening(): void {
     const server = this.#server
     this.#server = null
     if (server === null) return
-    const closed = new Promise<void>((resolve) => server.close(() => resolve()))
-    server.closeAllConnections()
-    await closed
+    this.#draining.add(server)
+    // The HTTP server's own `close` would stop the timeouts of these connections, so it comes after the last has ended.
+    TcpServer.prototype.close.call(server, () => {
+      this.#draining.delete(server)
+      server.close()
+    })
+  }
+
+  /** Frees the port, and closes all connections. */
+  async close(): Promise<void> {
+    this.stopListening()
+    const closed = [...this.#draining].map((server) => once(server, 'close'))
+    for (const server of this.#draining) server.closeAllConnections()
+    await Promise.all(closed)
   }
 
   #respond(request: IncomingMessage, response: ServerResponse): void {

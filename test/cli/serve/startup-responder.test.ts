@@ -1,6 +1,8 @@
 /** Responses of a member that is not ready to serve yet. */
+import { once } from 'node:events'
 import { request } from 'node:http'
 import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { freePorts } from '#bench/system/ports.js'
 import { StartupResponder } from '#server/member/startup-responder.js'
 import { listenOptions } from '#server/peers/index.js'
@@ -72,9 +74,7 @@ t.test('large bodies and WebSocket upgrades get 503, and garbage gets 400', asyn
   t.equal(status, 503)
   const socket = connect(responder.address.port, '127.0.0.1').setEncoding('utf8')
   socket.end('garbage\r\n\r\n')
-  let received = ''
-  for await (const text of socket) received += text
-  t.match(received, /^HTTP\/1\.1 400 /)
+  t.match(await text(socket), /^HTTP\/1\.1 400 /)
 })
 
 t.test('a port that the system chose is kept for the next open', async (t) => {
@@ -101,4 +101,25 @@ t.test('close releases the port at once, and open binds the same port again', as
   await responder.open()
   await responder.open()
   t.equal(responder.address.port, port)
+})
+
+t.test('connections that were accepted get their response after the port has been handed over', async (t) => {
+  const port = (await freePorts(1))[0]!
+  const responder = await open(t, port)
+  const take = 'POST /v1/quotas/api/take HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}'
+  const silent = connect(port, '127.0.0.1')
+  const clients = [0, 10, take.length - 1].map((sent) => ({ sent, socket: connect(port, '127.0.0.1') }))
+  await Promise.all(clients.map(({ socket }) => once(socket, 'connect')))
+  for (const { socket, sent } of clients) socket.write(take.slice(0, sent))
+  // Connections are accepted in order.
+  await fetch(`${urlOf(responder)}/healthz`)
+  responder.stopListening()
+  const next = await open(t, port)
+  for (const { socket, sent } of clients) {
+    socket.write(take.slice(sent))
+    t.match(await text(socket), /^HTTP\/1\.1 503 .*"executed":false/s, `after ${sent} bytes`)
+  }
+  const [received] = await Promise.all([text(silent), responder.close()])
+  t.equal(received, '', 'close does not wait for a silent client')
+  t.equal((await fetch(`${urlOf(next)}/healthz`)).status, 200)
 })
