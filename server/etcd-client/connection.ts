@@ -61,6 +61,8 @@ export interface Route extends Logins {
 const CHANNEL_OPTIONS = {
   // A page of the log is up to 64 records of 1 MiB.
   'grpc.max_receive_message_length': 80 * 1_048_576,
+  // etcd sends at most this much per round trip. With the default of 64 KiB, followers of a slow etcd fall behind.
+  'grpc-node.flow_control_window': 16 * 1_048_576,
   // A new channel must not inherit the reconnect backoff, or the dead socket, of the one that it replaces.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
