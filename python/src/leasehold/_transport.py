@@ -188,6 +188,9 @@ class _Sending:
     unanswered: list[_Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
+    inconclusive: bool = False
+    """It was a renewal whose handshake succeeded, but used most of its time. That is no reason to fail over, which
+    would close the idle connections, so that the next renewal needed a handshake too."""
     retried_at: float | None = None
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
     cuts: int = 0
@@ -382,7 +385,7 @@ class Transport:
                 self.check_open()
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
-            attempt, sending.timed_out = attempt + 1, False
+            attempt, sending.timed_out, sending.inconclusive = attempt + 1, False, False
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             patience = max(patience, state.write_patience if call.logged else 0.0)
@@ -410,7 +413,7 @@ class Transport:
                     error.args = (f"{error}; {last_response}",)
             if late := await self._late_success(sending):
                 return late
-            if error.code in _FAILOVER:
+            if error.code in _FAILOVER and not sending.inconclusive:
                 failed[endpoint] = error.code
                 with lock():
                     state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
@@ -552,6 +555,7 @@ class Transport:
 
     async def _attempt(self, sending: _Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
         call, wait, deadline, sent = sending.call, sending.wait, sending.deadline, None
+        started = sending.runtime.now()
         try:
             if wait is not None:
                 poll = sending.lanes.poll_seconds(sending.lane)
@@ -594,7 +598,10 @@ class Transport:
             sending.timed_out = isinstance(error, DeadlineError)
             if sending.connection is not None and sent is not None:
                 sending.cuts += not sending.timed_out
-                endpoint.skip(sending.connection.address)
+                cut_short = until == deadline and until - now < now - started
+                sending.inconclusive = call.renewal and sending.timed_out and cut_short
+                if not sending.inconclusive:
+                    endpoint.skip(sending.connection.address)
                 if call.logged and isinstance(error, DeadlineError):
                     self._keep_for_late_response(sending, _Unanswered(sending.connection, endpoint, sent, Wakeup()))
             raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
