@@ -112,32 +112,6 @@ class SimulatedTest(Case):
                 client.acquire("a")
         self.assertEqual(allowed, [1, 2, 3, 3, 1])
 
-    def test_a_renewal_leaves_a_silent_member_unless_the_handshake_used_up_its_time(self):
-        async def slow_open(runtime, endpoint, *_):
-            async def exchange(request, deadline):
-                if self.exchanges:
-                    return await self.exchange(request, deadline)
-                await runtime.sleep(max(0, deadline - runtime.now()))
-                raise DeadlineError
-
-            dialed.append(endpoint)
-            await runtime.sleep(handshake)
-            return mock.Mock(
-                exchange=exchange, reusable=lambda: False, late_response=mock.Mock(side_effect=NetworkError)
-            )
-
-        # The early renewal has 1 s in all, and waits a third of that for a response.
-        for seconds, stays in ((0.001, False), (0.6, False), (0.7, True), (0.99, True)):
-            with self.subTest(seconds), mock.patch("leasehold._http.Connection.open", slow_open):
-                handshake, dialed = seconds, []
-                self.grant("acquire")
-                lease = self.connect([f"http://{name}.invalid" for name in "abcde"], timeout=5).acquire("a")
-                self.now += 5
-                lease.ensure()
-                self.grant("renew")
-                lease.renew()
-                self.assertEqual(dialed[2] is dialed[1], stays)
-
     def test_a_wall_clock_step_shortens_a_lease_but_never_extends_it(self):
         lease = self.acquire()
         for step, remaining in ((-3600, 9.848), (-3597, 6.848), (-7200, 6.848), (-7190, 0), (-9000, 0)):

@@ -82,6 +82,8 @@ class Call:
     """The codes of 5xx problems that are returned like a 4xx problem, instead of being retried."""
     patience: float = 1.0
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
+    connect_patience: float = 0.0
+    """The least that an attempt waits for a new connection with its TLS handshake."""
     renewal: bool = False
     """A renewal or a claim, which queues behind no other kind of request."""
     background: bool = False
@@ -188,9 +190,6 @@ class _Sending:
     unanswered: list[_Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
-    inconclusive: bool = False
-    """It was a renewal whose handshake succeeded, but used most of its time. That is no reason to fail over, which
-    would close the idle connections, so that the next renewal needed a handshake too."""
     retried_at: float | None = None
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
     cuts: int = 0
@@ -286,6 +285,10 @@ class Transport:
     @property
     def write_patience(self) -> float:
         return self._state.write_patience
+
+    @property
+    def connect_patience(self) -> float:
+        return self._state.connect_patience
 
     @property
     def holder(self) -> str:
@@ -385,7 +388,7 @@ class Transport:
                 self.check_open()
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
-            attempt, sending.timed_out, sending.inconclusive = attempt + 1, False, False
+            attempt, sending.timed_out = attempt + 1, False
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             patience = max(patience, state.write_patience if call.logged else 0.0)
@@ -413,7 +416,7 @@ class Transport:
                     error.args = (f"{error}; {last_response}",)
             if late := await self._late_success(sending):
                 return late
-            if error.code in _FAILOVER and not sending.inconclusive:
+            if error.code in _FAILOVER:
                 failed[endpoint] = error.code
                 with lock():
                     state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
@@ -555,7 +558,6 @@ class Transport:
 
     async def _attempt(self, sending: _Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
         call, wait, deadline, sent = sending.call, sending.wait, sending.deadline, None
-        started = sending.runtime.now()
         try:
             if wait is not None:
                 poll = sending.lanes.poll_seconds(sending.lane)
@@ -579,7 +581,10 @@ class Transport:
             until = min(deadline, now + patience) if call.repeatable or wait else deadline
             if call.attempts is not None:
                 attempt = call.attempts = call.attempts + 1
-            request = self._encode(endpoint, call, attempt, (deadline if call.logged else until) - now)
+            remaining = (deadline if call.logged else until) - now
+            if call.on_late_success is not None:  # Its success counts even after the call has timed out.
+                remaining = max(remaining, call.expires - time.monotonic())
+            request = self._encode(endpoint, call, attempt, remaining)
             earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
             reply = self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier)
             with lock():
@@ -598,10 +603,7 @@ class Transport:
             sending.timed_out = isinstance(error, DeadlineError)
             if sending.connection is not None and sent is not None:
                 sending.cuts += not sending.timed_out
-                cut_short = until == deadline and until - now < now - started
-                sending.inconclusive = call.renewal and sending.timed_out and cut_short
-                if not sending.inconclusive:
-                    endpoint.skip(sending.connection.address)
+                endpoint.skip(sending.connection.address)
                 if call.logged and isinstance(error, DeadlineError):
                     self._keep_for_late_response(sending, _Unanswered(sending.connection, endpoint, sent, Wakeup()))
             raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
@@ -622,7 +624,7 @@ class Transport:
                     return connection
                 connection.close()
         state, started = self._state, runtime.now()
-        until = min(sending.deadline, started + max(patience, state.connect_patience))
+        until = min(sending.deadline, started + max(patience, sending.call.connect_patience, state.connect_patience))
         try:
             context = self._secrets.context
             sending.connection = await Connection.open(runtime, endpoint, context, self._server_name, until)

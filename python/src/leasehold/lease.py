@@ -139,6 +139,8 @@ class Grant:
         """
         timeout, now = min(within, self.transport.timeout), time.monotonic()
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
+        # A write that times out may still succeed, but a handshake must start over. So a short `within` does not count.
+        call.connect_patience = min(1.0, expires_in / 3, self.transport.timeout / 3)
         call.renewal, call.background, call.superseded = True, background, superseded
         call.not_after, call.expires, call.on_late_success = now + within, now + expires_in, on_late_success
         reply = await self.transport.send(call, timeout)
@@ -215,8 +217,8 @@ class Grant:
         if early:
             try:
                 # It holds up the work for longer than 1 s only if the cluster is known to be that slow.
-                slow, spare = self.transport.write_patience, left - seconds
-                await self.renew(min(slow, spare) if slow > 1.0 else min(1.0, spare / 2), enough=self.ttl / 2)
+                one_attempt = self.transport.connect_patience + self.transport.write_patience
+                await self.renew(max(one_attempt, min(1.0, (left - seconds) / 2)), enough=self.ttl / 2)
             except LeaseholdError as error:
                 log.debug("the early renewal of %s failed: %s", self.name, error)
             finally:
