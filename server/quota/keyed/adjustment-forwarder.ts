@@ -79,7 +79,8 @@ export class AdjustmentForwarder {
     let bytes = 0
     for (const [number, pending] of this.#pending) {
       const { change, sinceMs, sentMs, done } = pending
-      if (this.#replica.leads) {
+      // The leader does not reply for a quota that is gone.
+      if (this.#replica.leads || !this.#hasBuckets(change)) {
         this.#pending.delete(number)
         done(this.#hasBuckets(change) ? this.#execute(change, nowMs) : quotaGone(change))
       } else if (nowMs - sinceMs >= L.unavailableMs) {

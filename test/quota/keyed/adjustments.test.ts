@@ -173,3 +173,15 @@ t.test('tokens granted to a multi-quota take that is denied are returned within 
     t.equal(left(cluster, 2), 10)
   }
 })
+
+t.test('a forwarded adjustment does not wait for its timeout if its quota is deleted or made shared', async (t) => {
+  for (const isDeleted of [true, false]) {
+    const cluster = setup()
+    cluster.delayMs = 5
+    const call = cluster.adjust(1, 'k', -3, 'a')
+    cluster.clock.advance(2)
+    if (isDeleted) cluster.quotas.delete('q')
+    else cluster.set('q', { bandwidths: HOUR.bandwidths })
+    t.equal(until(cluster, call, QUOTA_LIMITS.keyResendMs)?.code, ERRORS.QUOTA_NOT_FOUND.wire)
+  }
+})
