@@ -13,7 +13,8 @@ const PLAYS = join(import.meta.dirname, 'pods', 'plays.child.js')
 const noHelm = programsMissing('helm')
 const missing = noHelm || programsMissing('unshare', 'nsenter', 'setpriv') || (networkUnavailable() ?? false)
 
-t.jobs = 4
+// Each mode measures write pauses in real time, so it must not compete with the others for the CPU.
+t.jobs = 1
 
 t.test('the runner rejects what it does not implement', { skip: noHelm === false ? false : noHelm }, async (t) => {
   const check = async (values: object) =>
