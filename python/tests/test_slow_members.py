@@ -12,7 +12,7 @@ from leasehold._failures import DeadlineError, NetworkError
 
 
 class SimulatedCluster:
-    """It also stands in for the threads that read late replies, each of which runs when its reply arrives."""
+    """Members in virtual time. In place of a thread pool, `submit` runs a reader when its late reply arrives."""
 
     def __init__(self, ttl):
         self.grant = 200, {}, json.dumps({**GRANT, "ttlMs": 1000 * ttl, "remainingMs": 1000 * ttl}).encode()

@@ -139,7 +139,7 @@ class Grant:
         """
         timeout, now = min(within, self.transport.timeout), time.monotonic()
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
-        # A write that times out may still succeed, but a handshake must start over. So a short `within` does not count.
+        # A handshake may use all of a short timeout: unlike a write, it cannot succeed after it has timed out.
         call.connect_patience = min(1.0, expires_in / 3, self.transport.timeout / 3)
         call.renewal, call.background, call.superseded = True, background, superseded
         call.not_after, call.expires, call.on_late_success = now + within, now + expires_in, on_late_success
