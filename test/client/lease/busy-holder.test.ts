@@ -161,6 +161,35 @@ t.test('it survives a restart at any time after its steps begin', async (t) => {
   t.same(lost, [])
 })
 
+t.test('with only ensure(), it survives a restart before or during steps of 6% of the TTL', async (t) => {
+  const lost: string[] = []
+  for (const ttlMs of [1_000, 10_000, 600_000]) {
+    const percent = ttlMs / 100
+    // The worst case is a first step that begins just before half of the TTL is left.
+    for (const idle of [40, 47, 48, 49, 50]) {
+      for (const restartAt of [5, idle + 1, idle + 7, idle + 13]) {
+        const world = new World({ ttlMs })
+        const { time } = world.cluster
+        const held = world.client.acquire('n', { ttl: ttlMs }).then(async (lease) => {
+          let isDone = false
+          time.after(restartAt * percent, () => world.restart(world.used, ttlMs / 2))
+          world.process.after(idle * percent, async () => {
+            await world.work(20, 6 * percent)
+            isDone = true
+          })
+          while (!isDone) {
+            await lease.ensure()
+            await new Promise<void>((resolve) => world.process.after(percent, resolve))
+          }
+          lease.assert()
+        })
+        await time.until(held, 10 * ttlMs).catch((error) => lost.push(`${ttlMs}, ${idle}%, ${restartAt}%: ${error}`))
+      }
+    }
+  }
+  t.same(lost, [])
+})
+
 t.test('after a failed handshake, it does not discard one standby socket for another', async (t) => {
   const world = new World({ ttlMs: 10_000 })
   const { time, members } = world.cluster
