@@ -13,6 +13,8 @@ import { type MemoryMember, type ProcessPorts, raftEngine } from '../support/mem
 const RATE = Number(process.env.TEST_RATE ?? 500)
 const MINUTES = Number(process.env.TEST_MINUTES ?? 60)
 const STEP_MS = 100
+/** One sample of the heap can be several MiB above its neighbors, so the test compares the lowest of many. */
+const STEPS_PER_SAMPLE = 100
 const MIB = 1_048_576
 /** One ack mark for each short-lived client of the last 10 minutes, and the requests that wait or are recent. */
 const RECORDS_MAX = 600 + Math.max(RATE, 200)
@@ -76,25 +78,27 @@ await cluster.until(owner.acquire('busy', { ttl: '1d' }))
 await cluster.until(owner.setPool('workers', {}))
 const serving = new AbortController()
 run(client.pool('workers').serve('w1', () => 'idle', { signal: serving.signal }))
-const samples: { readonly locks: number; readonly heapBytes: number }[] = []
+const heapSamples: number[] = []
 let recordsMax = 0
 for (let step = 0; step < (MINUTES * 60_000) / STEP_MS && failures.length === 0; ) {
   if (step % 10 === 0) everySecond(step / 10)
   for (let count = 0; count < (RATE * STEP_MS) / 1_000; count++) run(lock(client))
   await cluster.advance(STEP_MS)
   recordsMax = Math.max(recordsMax, state.recordCount)
-  if (++step % ((MINUTES * 60_000) / STEP_MS / 12) !== 0) continue
+  if (++step % STEPS_PER_SAMPLE !== 0) continue
   collectGarbage()
   const { heapUsed, arrayBuffers } = process.memoryUsage()
-  samples.push({ locks, heapBytes: heapUsed + arrayBuffers })
+  heapSamples.push(heapUsed + arrayBuffers)
+  if ((step * STEP_MS) % 60_000 !== 0) continue
   const sizes = `state ${state.stateBytes} bytes, heap ${((heapUsed + arrayBuffers) / MIB).toFixed(1)} MiB`
   t.comment(`${(step * STEP_MS) / 1_000} s: ${locks} locks, at most ${recordsMax} records, ${sizes}`)
 }
 
 t.same(failures.slice(0, 5), [], 'no call failed')
 t.ok(recordsMax <= RECORDS_MAX, `at most ${recordsMax} records`)
-const lowest = (from: number) => Math.min(...samples.slice(from, from + 3).map(({ heapBytes }) => heapBytes))
-const grownBytes = lowest(9) - lowest(3)
+const quarter = heapSamples.length / 4
+const lowestInQuarter = (n: number) => Math.min(...heapSamples.slice((n - 1) * quarter, n * quarter))
+const grownBytes = lowestInQuarter(4) - lowestInQuarter(2)
 t.ok(grownBytes < 2 * MIB, `the heap grew by ${grownBytes} bytes during ${locks / 2} locks`)
 serving.abort()
 await cluster.close()
