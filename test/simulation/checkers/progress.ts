@@ -1,6 +1,6 @@
 /**
  * Checks progress: while the cluster is healthy (health.ts), no call of the shipped client fails, and a holder that
- * keeps working loses no lease. Only the stalls that ../README.md lists excuse a process.
+ * keeps working loses no lease. Blocking steps of up to a tenth of the TTL and slow handshakes excuse nothing.
  */
 import type { Scheduler } from '../env/scheduler.js'
 import type { ClusterHealth } from './health.js'
@@ -27,7 +27,7 @@ export interface Subject {
   readonly ttlMs: number
   /** The end of its latest blocking step, of any length. */
   readonly blockedUntilMs: number
-  /** The end of its latest stall that a lease need not survive, such as one of more than a tenth of the TTL. */
+  /** The end of its latest stall of more than a tenth of the TTL. */
   readonly stalledUntilMs: number
 }
 

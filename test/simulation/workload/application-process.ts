@@ -28,8 +28,6 @@ export interface ProcessOptions {
 /** Errors that are answers, not failures. */
 const ANSWERS: ReadonlySet<string> = new Set(['LEASE_HELD', 'NO_SUCH_WAITER', 'QUOTA_EXCEEDED'])
 const SHUTDOWN_GAP_MS_MAX = 200
-/** The first step, in which the client can do nothing, and one each for TCP, TLS, the upgrade, the hello and the renewal. */
-const RECONNECT_STEPS = 6
 
 export class ApplicationProcess implements Subject {
   readonly name: string
@@ -45,8 +43,6 @@ export class ApplicationProcess implements Subject {
   readonly #stop = new AbortController()
   #isShuttingDown = false
   #hasExited = false
-  /** The latest first step that began with too little of a lease left for a reconnect, and when that lease expires. */
-  #lateStep: { readonly endMs: number; readonly expiryMs: number } | null = null
 
   constructor(sim: ProcessDeps, { name, holder, ttlMs, onExit }: ProcessOptions, rng: Prng) {
     this.name = name
@@ -58,7 +54,7 @@ export class ApplicationProcess implements Subject {
     const options: ClientMachineOptions = {
       name: holder,
       slowHandshake: rng.chance(0.5),
-      onSlowHandshake: () => this.#onSlowHandshake(),
+      onSlowHandshake: () => sim.count('slow handshake'),
       onSend: (frame) => {
         this.leases.observeEnds()
         history.recordSent(frame)
@@ -130,12 +126,8 @@ export class ApplicationProcess implements Subject {
 
   /** Blocks the event loop for `ms` of true time. */
   block(ms: number): void {
-    const { nowMs } = this.sim.scheduler
-    const expiryMs = this.leases.nextExpiryMs
-    const isFirst = this.blockedUntilMs < nowMs - this.ttlMs / 10
-    if (isFirst && expiryMs < nowMs + RECONNECT_STEPS * ms) this.#lateStep = { endMs: nowMs + ms, expiryMs }
     this.machine.eventLoop.stall(ms)
-    this.blockedUntilMs = nowMs + ms
+    this.blockedUntilMs = this.sim.scheduler.nowMs + ms
     if (ms > this.ttlMs / 10) this.stalledUntilMs = this.blockedUntilMs
   }
 
@@ -166,14 +158,6 @@ export class ApplicationProcess implements Subject {
     this.machine.exit()
     this.leases.endAllWork()
     this.#onExit()
-  }
-
-  /** `ensure()` renews at half of the TTL until it has seen a stall, which leaves only five steps of a tenth. */
-  #onSlowHandshake(): void {
-    this.sim.count('slow handshake')
-    const step = this.#lateStep
-    if (step === null || this.machine.peer?.open || this.sim.scheduler.nowMs > step.expiryMs) return
-    this.stalledUntilMs = Math.max(this.stalledUntilMs, step.endMs)
   }
 
   async #close(release: boolean): Promise<void> {

@@ -38,12 +38,6 @@ export class HeldLeases {
     return [...this.#held].filter(({ lost }) => lost === null)
   }
 
-  /** When the next lease expires unless it is renewed, or infinity. It changes nothing in the client. */
-  get nextExpiryMs(): number {
-    const expiries = this.all.map((lease) => this.#untilMs.get(lease)!)
-    return Math.min(...expiries.filter((ms) => ms > this.#sim.scheduler.nowMs))
-  }
-
   /** Call as soon as the application gets a lease. Safe to call twice. */
   add(lease: Lease): void {
     if (this.#untilMs.has(lease)) return
