@@ -431,7 +431,7 @@ export class ConnectionManager {
   }
 
   #failOverToStandby(): void {
-    if (this.#dialing?.helloSent || (this.open && !this.#needsRedial)) return
+    if (this.#dialing?.helloSent || this.#dialing?.usesStandby || (this.open && !this.#needsRedial)) return
     if (this.#deps.listener.needsConnection()) this.#useStandby()
   }
 

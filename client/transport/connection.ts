@@ -80,6 +80,8 @@ export interface HandshakePolicy {
 
 export class Connection {
   readonly endpoint: Endpoint
+  /** Whether it took over a socket that was already open. */
+  readonly usesStandby: boolean
   readonly roundTrips = new RoundTrips()
   readonly #environment: TransportEnvironment
   #owner: ConnectionOwner
@@ -109,6 +111,7 @@ export class Connection {
     owner: ConnectionOwner,
   ) {
     this.endpoint = endpoint
+    this.usesStandby = standby !== undefined
     this.#environment = environment
     this.#owner = owner
     this.#hello = hello

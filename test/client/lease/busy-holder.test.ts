@@ -190,6 +190,23 @@ t.test('with only ensure(), it survives a restart before or during steps of 6% o
   t.same(lost, [])
 })
 
+t.test('after a failed handshake, it does not discard one standby socket for another', async (t) => {
+  const world = new World({ ttlMs: 10_000 })
+  const { time, members } = world.cluster
+  const open = () => members.flatMap((member) => member.open)
+  const held = world.hold(() => world.work(14, 1_000))
+  let standbys: ReturnType<typeof open> = []
+  let hellos = 0
+  time.after(7_500, () => {
+    standbys = open().filter(({ hello }) => hello === null)
+    for (const member of members) member.greet = (one) => (++hellos === 1 ? one.close() : one.welcome())
+    for (const one of open()) if (one.hello !== null) one.close()
+  })
+  t.equal(await held, null)
+  const fates = standbys.map(({ hello, gone }) => (hello !== null ? 'used' : gone ? 'discarded' : 'kept'))
+  t.strictSame(fates.sort(), ['kept', 'used', 'used'])
+})
+
 t.test('it leaves a member that hangs', async (t) => {
   for (const ttlMs of [10_000, 30_000, LIMITS.ttlMsMax]) {
     const world = new World({ ttlMs })
