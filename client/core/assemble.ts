@@ -161,6 +161,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     cancellations,
     streams,
     keepStandby: (forMs, stepMs) => connections.keepStandby(forMs, stepMs),
+    usesTls: config.endpoints.some((url) => url.startsWith('https:')),
     expiryPoller: new ExpiryPoller(clocks, timeline),
     activeWork: new ActiveWork(),
     turns: new EventLoopTurns(clocks, grants),

@@ -11,16 +11,11 @@ import type { Timeline } from '../time/clocks.js'
 import { WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
 import { currentContext } from '../util/context.js'
-import { type BusyRenewalDeps, CHECKS_PER_TTL, prepareForStalls } from './busy-renewal.js'
+import { type BusyRenewalDeps, CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { Grant, PendingRenewal, Renewer } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
 const RENEW_FOR_MS_MAX = 365 * 86_400_000
-/**
- * A renewal starts with this much of the validity left, which is the longest outage that the work survives. It also
- * leaves seven steps of a tenth of the TTL, which a process needs if it becomes busy just as its member stops.
- */
-const RENEW_AT = 3 / 4
 /** While a renewal is due, the grant is checked this often. */
 const POLL_MS = 250
 

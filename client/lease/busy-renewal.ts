@@ -7,6 +7,12 @@ import type { ConnectionManager } from '../transport/connection-manager.js'
 /** The least number of checks in a TTL, so that stalls are noticed. It is also the most early renewals. */
 export const CHECKS_PER_TTL = 16
 /**
+ * With `renewFor` or TLS, a renewal starts with this much of the validity left, which is the longest outage that the
+ * work survives. It also leaves seven steps of a tenth of the TTL, which a process needs if it becomes busy just as its
+ * member stops.
+ */
+export const RENEW_AT = 3 / 4
+/**
  * In a busy process, a renewal starts with this many blocking steps left: one to notice that it is due, one to learn
  * that it failed, and six to reconnect (DNS, TCP, TLS, upgrade, hello) and to renew, with two to spare.
  */

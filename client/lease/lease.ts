@@ -14,7 +14,7 @@ import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
 import { parseRenewFor } from './bounded-renewal.js'
-import { CHECKS_PER_TTL, prepareForStalls } from './busy-renewal.js'
+import { CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
 import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
@@ -45,6 +45,8 @@ export interface LeaseDeps extends RpcDeps, ReleaseDeps, WorkDeps {
   readonly grants: GrantTable
   readonly stats: StatsRecorder
   readonly turns: EventLoopTurns
+  /** Whether any endpoint uses TLS. */
+  readonly usesTls: boolean
 }
 
 /** `NO_SUCH_WAITER`: a transfer failed because no acquire is waiting under the recipient's holder name. */
@@ -178,9 +180,9 @@ export class Lease implements AsyncDisposable {
   /**
    * Resolves once the lease has at least `min` left. Call it before each unit of work.
    *
-   * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left, or
-   * earlier if the event loop is often blocked. Otherwise it waits for a renewal. After synchronous steps it first lets
-   * the event loop run, and gives renewals in flight up to 250 ms to complete.
+   * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left (three
+   * quarters with TLS), or earlier if the event loop is often blocked. Otherwise it waits for a renewal. After
+   * synchronous steps it first lets the event loop run, and gives renewals in flight up to 250 ms to complete.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost, or a handover has aborted its work's signal.
@@ -437,17 +439,19 @@ export class Lease implements AsyncDisposable {
     const grant = this.#grant
     if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
     if (leftMs === this.#checkedAtMs) return true
-    this.#renewIfBusy(leftMs)
+    this.#renewEarly(leftMs)
     if (this.#deps.turns.isBlocked(grant)) return false
     this.#checkedAtMs = leftMs
     return true
   }
 
   /** Other code may block the event loop even while the caller waits, so that a reconnect takes several of its steps. */
-  #renewIfBusy(leftMs: number): void {
+  #renewEarly(leftMs: number): void {
     const grant = this.#grant
     const { ttlMs } = grant.info
-    const dueAtMs = Math.min(prepareForStalls(this.#deps, ttlMs), this.#fullMs - ttlMs / CHECKS_PER_TTL)
+    const busyAtMs = Math.min(prepareForStalls(this.#deps, ttlMs), this.#fullMs - ttlMs / CHECKS_PER_TTL)
+    // With TLS, half of the TTL is too short for a reconnect that begins only after the first stall.
+    const dueAtMs = Math.max(busyAtMs, this.#deps.usesTls ? this.#fullMs * RENEW_AT : 0)
     if (leftMs < dueAtMs && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
   }
 

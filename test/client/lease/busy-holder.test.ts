@@ -12,6 +12,7 @@ const TTLS_MS = [LIMITS.ttlMsMin, 1_000, 10_000, 30_000, 600_000, LIMITS.ttlMsMa
 interface Setup {
   readonly ttlMs: number
   readonly dns?: boolean
+  readonly tls?: boolean
   /** One endpoint, which passes each connection to the next member that is up. */
   readonly balanced?: boolean
   readonly seed?: number
@@ -25,7 +26,7 @@ class World {
   readonly #starts = new Map<FakeMember, number>()
   #balanced = 0
 
-  constructor({ ttlMs, dns = true, balanced = false, seed = 1 }: Setup) {
+  constructor({ ttlMs, dns = true, tls = true, balanced = false, seed = 1 }: Setup) {
     const { members, state } = this.cluster
     this.#ttlMs = ttlMs
     for (const member of members) {
@@ -34,15 +35,20 @@ class World {
         return request.op === OP.renew ? [OK, answer[1], ttlMs, ttlMs, false, 'h'] : answer
       }
     }
+    const withScheme = (url: string) => (tls ? url.replace('http:', 'https:') : url)
     const find = (url: string): Listener | null => {
       const up = members.filter(({ listening }) => listening)
-      const member = balanced ? up[this.#balanced++ % up.length] : up.find((one) => one.url === url)
+      const member = balanced ? up[this.#balanced++ % up.length] : up.find((one) => withScheme(one.url) === url)
       return member === undefined ? null : this.#listenerOf(member)
     }
     const random = new SeededRandom(seed)
     this.client = createClient(
-      { endpoints: balanced ? [FakeCluster.BALANCER] : members.map(({ url }) => url) },
-      { clocks: this.process, dial: this.process.dialer(find, { dns }), randomBytes: (count) => random.bytes(count) },
+      { endpoints: (balanced ? [FakeCluster.BALANCER] : members.map(({ url }) => url)).map(withScheme) },
+      {
+        clocks: this.process,
+        dial: this.process.dialer(find, { dns, tls }),
+        randomBytes: (count) => random.bytes(count),
+      },
     )
   }
 
@@ -161,33 +167,57 @@ t.test('it survives a restart at any time after its steps begin', async (t) => {
   t.same(lost, [])
 })
 
-t.test('with only ensure(), it survives a restart before or during steps of 6% of the TTL', async (t) => {
-  const lost: string[] = []
-  for (const ttlMs of [1_000, 10_000, 600_000]) {
-    const percent = ttlMs / 100
-    // The worst case is a first step that begins just before half of the TTL is left.
-    for (const idle of [40, 47, 48, 49, 50]) {
-      for (const restartAt of [5, idle + 1, idle + 7, idle + 13]) {
-        const world = new World({ ttlMs })
-        const { time } = world.cluster
-        const held = world.client.acquire('n', { ttl: ttlMs }).then(async (lease) => {
-          let isDone = false
-          time.after(restartAt * percent, () => world.restart(world.used, ttlMs / 2))
-          world.process.after(idle * percent, async () => {
-            await world.work(20, 6 * percent)
-            isDone = true
-          })
-          while (!isDone) {
-            await lease.ensure()
-            await new Promise<void>((resolve) => world.process.after(percent, resolve))
+for (const { tls, stepPercent } of [
+  { tls: true, stepPercent: 10 },
+  { tls: false, stepPercent: 8 },
+]) {
+  t.test(
+    `with only ensure() and ${tls ? 'TLS' : 'no TLS'}, it survives a restart and steps of ${stepPercent}% of the TTL`,
+    async (t) => {
+      const lost: string[] = []
+      for (const ttlMs of [1_000, 10_000, 600_000]) {
+        const percent = ttlMs / 100
+        // The worst case is a first step that begins just before a renewal is due.
+        for (const idle of [23, 24, 25, 26, 40, 47, 48, 49, 50]) {
+          for (const restartAt of [5, idle + 1, idle + 7, idle + 13]) {
+            const world = new World({ ttlMs, tls })
+            const { time } = world.cluster
+            const held = world.client.acquire('n', { ttl: ttlMs }).then(async (lease) => {
+              let isDone = false
+              time.after(restartAt * percent, () => world.restart(world.used, ttlMs / 2))
+              world.process.after(idle * percent, async () => {
+                await world.work(20, stepPercent * percent)
+                isDone = true
+              })
+              while (!isDone) {
+                await lease.ensure()
+                await new Promise<void>((resolve) => world.process.after(percent, resolve))
+              }
+              lease.assert()
+            })
+            await time
+              .until(held, 10 * ttlMs)
+              .catch((error) => lost.push(`${ttlMs}, ${idle}%, ${restartAt}%: ${error}`))
           }
-          lease.assert()
-        })
-        await time.until(held, 10 * ttlMs).catch((error) => lost.push(`${ttlMs}, ${idle}%, ${restartAt}%: ${error}`))
+        }
       }
-    }
+      t.same(lost, [])
+    },
+  )
+}
+
+t.test('in an idle process, ensure() renews four times in a TTL with TLS, and twice without', async (t) => {
+  for (const tls of [true, false]) {
+    const world = new World({ ttlMs: 10_000, tls })
+    const held = world.client.withLease('n', { ttl: 10_000 }, async (lease) => {
+      for (let call = 0; call < 210; call++) {
+        await lease.ensure()
+        await new Promise<void>((resolve) => world.process.after(100, resolve))
+      }
+    })
+    await world.cluster.time.until(held, 100_000)
+    t.equal(world.renewals, tls ? 8 : 4)
   }
-  t.same(lost, [])
 })
 
 t.test('after a failed handshake, it does not discard one standby socket for another', async (t) => {

@@ -66,8 +66,11 @@ export class BusyProcess implements Clocks {
     this.#dead = true
   }
 
-  /** Dials with TLS 1.3, after a DNS lookup if `dns` is set. `find` returns what listens at an endpoint now. */
-  dialer(find: (url: string) => Listener | null, { dns }: { readonly dns: boolean }): Dial {
+  /** Dials after a DNS lookup if `dns` is set, and by default with TLS 1.3. `find` returns what listens at an endpoint now. */
+  dialer(
+    find: (url: string) => Listener | null,
+    { dns, tls = true }: { readonly dns: boolean; readonly tls?: boolean },
+  ): Dial {
     return (url, events) => {
       this.dials++
       let socket: Socket | null = null
@@ -91,7 +94,8 @@ export class BusyProcess implements Clocks {
         }
         whileUp(() => {
           events.reached?.()
-          whileUp(() => upgrade(listener!))
+          if (tls) whileUp(() => upgrade(listener!))
+          else upgrade(listener!)
         })
       }
       if (dns) roundTrip(connect)

@@ -19,7 +19,7 @@ const ROUND_TRIP_MS_MAX = 30
 export interface ClientMachineOptions {
   /** The name under which the machine is partitioned. */
   readonly name: string
-  /** Whether each connection starts with further round trips, which each need the client's event loop. */
+  /** Whether it uses TLS. Each connection then starts with further round trips, which each need the client's event loop. */
   readonly slowHandshake?: boolean
   readonly onSlowHandshake?: () => void
   /** Called before a frame is sent. */
@@ -60,7 +60,8 @@ export class ClientMachine {
 
   /** The client's endpoints are those of `known`. */
   createClient(options: Omit<ClientOptions, 'endpoints'>, known = this.#links.members): Client {
-    const members = new Map(known.map((member) => [urlOf(member.name), member]))
+    const scheme = this.#options.slowHandshake ? 'https:' : 'http:'
+    const members = new Map(known.map((member) => [urlOf(member.name).replace('http:', scheme), member]))
     const dial = this.#options.slowHandshake ? this.#dialSlowly : this.#dial
     return createClient(
       { ...options, endpoints: [...members.keys()] },
