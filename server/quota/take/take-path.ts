@@ -9,9 +9,10 @@
  * Invariants:
  * - A take gets one decision, unless it is withdrawn.
  * - An admission is sent only after its usage has committed, unless the quota fails open.
- * - A denied take has no usage, also from its earlier attempts, and its rates are returned.
+ * - A take that is denied or invalid has no usage, also from its earlier attempts, and its rates are returned.
  */
 import {
+  ALLOWANCE_FORMAT,
   type LimitState,
   OP,
   TAKE,
@@ -151,8 +152,10 @@ export class TakePath {
     // An earlier attempt may have been charged before its quota or plan was removed.
     else if (!this.#closed && this.#needsReplay(take)) this.#fence(take, () => this.#validate(take))
     else if (!mayBeOutdated(rejection)) this.#reject(take, rejection)
-    else if (take.confirmed) this.#reject(take, take.outage ?? rejection)
-    else this.#catchUp(take, () => this.#validate(take))
+    else if (!take.confirmed) this.#catchUp(take, () => this.#validate(take))
+    else if (take.outage !== null || !this.#mayHaveUsage(take)) this.#reject(take, take.outage ?? rejection)
+    // An earlier attempt that is still on its way would be charged if the change were undone.
+    else this.#beforeDenial(take, () => this.#reject(take, rejection))
   }
 
   // 2. Resolve: find the limits that apply, and stop here if an earlier attempt or an allowance already decides.
@@ -161,12 +164,12 @@ export class TakePath {
     const { replica, log } = this.#deps
     const isCounted = take.items.some(log.counts)
     const { abandoned } = take.request
-    if (!isCounted && !abandoned) {
+    if (isCounted && abandoned) this.#fence(take, () => this.#reject(take, ABANDONED))
+    else if (this.#needsReplay(take)) this.#fence(take, () => this.#validate(take))
+    else if (!isCounted && !abandoned) {
       if (take.isRead) this.#read(take, undefined)
       else this.#holdRates(take, NOT_COUNTED, nowMs)
-    } else if (isCounted && abandoned) this.#fence(take, () => this.#reject(take, ABANDONED))
-    else if (this.#needsReplay(take)) this.#fence(take, () => this.#validate(take))
-    else if ((take.isRead || abandoned) && !this.#isCurrent(take, nowMs))
+    } else if ((take.isRead || abandoned) && !this.#isCurrent(take, nowMs))
       this.#catchUp(take, () => this.#validate(take))
     else if (abandoned) this.#reject(take, take.outage ?? ABANDONED)
     else {
@@ -269,7 +272,8 @@ export class TakePath {
   #commit(take: Take, held: Held | null, known: readonly Standing[] | null): void {
     const { replica, log, validator } = this.#deps
     if (known === null) take.items = validator.clampItems(take.request)
-    const standings = known ?? validator.validate(take.items) ?? standingsOf(replica, log, take.items, take.isUpTo)
+    const isInvalid = known === null && validator.validate(take.items) !== null
+    const standings = isInvalid ? NOT_COUNTED : (known ?? standingsOf(replica, log, take.items, take.isUpTo))
     if ('code' in standings) this.#fail(take, standings, held)
     else if (standings.length === 0 || standings.some(isShort)) {
       this.#returnRates(held)
@@ -484,6 +488,11 @@ export class TakePath {
 
   #needsReplay(take: Take): boolean {
     return take.mayBeRetry && !take.fenced && this.#deps.replica.state.wasTaken(take.fingerprint)
+  }
+
+  /** Whether its usage could be counted under any spec of its quotas. */
+  #mayHaveUsage({ items }: Take): boolean {
+    return this.#deps.replica.state.format >= ALLOWANCE_FORMAT && items.some(({ key }) => key !== null)
   }
 
   /** Calls `deny` once no earlier attempt can have been charged. */

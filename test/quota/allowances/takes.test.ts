@@ -1,6 +1,8 @@
 /** Takes whose usage is counted, through the quota services of a cluster in simulated time. */
 import { EXCEEDED, OP, TAKE, TAKEN } from '@leasehold/protocol'
+import { CHANNEL } from '@leasehold/server/ports'
 import t from '#tap'
+import type { Sent } from '../../replica/support/network.js'
 import { Allowances } from './fixture.js'
 
 const DAY_MS = 86_400_000
@@ -73,6 +75,47 @@ t.test('a retry of a charged take is admitted, whenever its key is assigned a pl
     await f.command({ op: OP.keyPlanSet, name: 'q', key: same.key, plan: 'pro' })
     t.strictSame(await f.answered(retry), ['took 10'], `${delayMs} ms after the retry`)
   }
+})
+
+const CHANGES: Record<string, (f: Allowances) => Promise<void>> = {
+  'is deleted': (f) => f.command({ op: OP.quotaDelete, name: 'q', keepUsage: true }),
+  'becomes shared': (f) => f.set({ perKey: false, bandwidths: ['20/30d'], allowances: [] }),
+  'gets a smaller burst': (f) => f.set({ ...PLAN, bandwidths: ['1/30d'] }),
+  'loses its allowance': (f) => f.set({ bandwidths: ['4/30d'], allowances: [] }),
+}
+
+for (const [what, change] of Object.entries(CHANGES))
+  for (const when of ['before the retry', 'while the retry waits for its rates'])
+    t.test(`a charged take is replayed if its quota ${what} ${when}`, async (t) => {
+      // Over HTTP, a retry can have the number of a first attempt.
+      for (const attempt of [1, 2]) {
+        const f = await Allowances.of(3, PLAN)
+        const { network, members } = f.cluster
+        const { peer } = members[f.follower]!
+        const delayed: Sent[] = []
+        network.swallow = (sent) => sent.to === peer && sent.channel === CHANNEL.forward && delayed.push(sent) > 0
+        const startRetry = () => f.start(4, { idempotencyKey: 'one', attempt })
+        const early = when === 'before the retry' ? null : startRetry()
+        const first = f.start(4, { idempotencyKey: 'one', at: f.leader })
+        await f.answered(first)
+        await change(f)
+        network.swallow = () => false
+        for (const { from, to, channel, bytes } of delayed) network.transport(from).send(to, channel, bytes)
+        const retry = early ?? startRetry()
+        t.strictSame([await f.answered(retry), f.usage()], [['took 4'], ['k month 4']])
+        t.equal(TAKEN.decode(retry.result!.fields).takenAtMs, TAKEN.decode(first.result!.fields).takenAtMs)
+      }
+    })
+
+t.test('once a retry finds no quota, the first attempt cannot be charged, even if the quota returns', async (t) => {
+  const f = await Allowances.of(3, PLAN)
+  await f.command({ op: OP.quotaDelete, name: 'q' })
+  const before = f.logIndex
+  t.strictSame([await f.take(1, { idempotencyKey: 'other' }), f.logIndex], ['QUOTA_NOT_FOUND', before])
+  t.equal(await f.take(1, { idempotencyKey: 'slow', attempt: 2 }), 'QUOTA_NOT_FOUND')
+  await f.set(PLAN)
+  t.strictSame([await f.take(1, { idempotencyKey: 'slow' }), f.usage()], ['STALE', []])
+  t.equal(await f.take(1, { idempotencyKey: 'slow', attempt: 3 }), 'took 1')
 })
 
 t.test('once a retry is denied, the first attempt cannot be charged', async (t) => {
