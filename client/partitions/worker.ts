@@ -43,6 +43,8 @@ export class PartitionWorker<State> implements TenureOwner {
   #health = WORKING
   /** How often it has been stuck since a round last ended in time. */
   #timesStuck = 0
+  /** The causes of timeouts after which it has tried again at once, over the same period. */
+  readonly #retried = new Set<'pause' | 'slow work'>()
   /** Identifies the error of the last poll, so that a lasting condition is reported once. */
   #problem: string | null = null
   readonly #stopping = new AbortController()
@@ -85,6 +87,7 @@ export class PartitionWorker<State> implements TenureOwner {
   progressed(partition: number, ranMs: number): void {
     this.#health = WORKING
     this.#timesStuck = 0
+    this.#retried.clear()
     if (ranMs >= RECOVERED_MS) this.#abandoned.forget(partition)
   }
 
@@ -154,11 +157,15 @@ export class PartitionWorker<State> implements TenureOwner {
     if (kept.length > 0) this.timedOut()
     // A call under a valid lease can still time out, and that must not count as a failed retry.
     if (this.#health.kind !== 'suspect' || [...this.#tenures].some(({ inCall }) => inCall)) return kept
-    // A single pause of the process also times calls out, but then they return, or the membership has ended too.
-    const excused = this.#timesStuck === 0 && (this.#abandoned.isEmpty || this.#group.lapsed)
-    const backoff = 2 ** Math.min(Math.max(0, this.#timesStuck++ - 1), 6)
-    const untilMs = this.#nowMs + backoff * Math.max(REJOIN.ms, REJOIN.ttls * this.#args.slot.ttlMs)
-    this.#health = excused ? WORKING : { kind: 'stuck', untilMs }
+    // A pause of the process ends the membership too, and slow work returns. Each gets one retry; hung work gets none.
+    const cause = this.#group.lapsed ? 'pause' : this.#abandoned.isEmpty ? 'slow work' : null
+    if (cause !== null && !this.#retried.has(cause)) {
+      this.#retried.add(cause)
+      this.#health = WORKING
+    } else {
+      const delayMs = Math.max(REJOIN.ms, REJOIN.ttls * this.#args.slot.ttlMs) * 2 ** Math.min(this.#timesStuck++, 6)
+      this.#health = { kind: 'stuck', untilMs: this.#nowMs + delayMs }
+    }
     return kept
   }
 

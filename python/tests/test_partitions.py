@@ -14,6 +14,7 @@ from support import HANG, Case, Stub, run_program, secure_member, shared_member,
 
 from leasehold import AsyncClient, partition_of
 from leasehold._partitions.group import Group
+from leasehold._partitions.worker import Worker
 
 
 def idle(*_):
@@ -222,13 +223,36 @@ class Calls(PartitionCase):
         healthy = self.start(count=1)
         until(lambda: self.held() == [1, 2])
         expire(leases[0])
-        until(lambda: len(leases) == 2)  # A single expiry may be due to a pause.
+        until(lambda: len(leases) == 2)  # It retries once.
         expire(leases[1])
         hung.reported("has left the group")
         until(lambda: healthy.owned)
         self.assertEqual((hung.owned, len(leases), self.held()), ({}, 2, [1, 1]))
         with mock.patch("leasehold._partitions.worker.time", SimpleNamespace(monotonic=lambda: 1e12)):
             until(lambda: self.held() == [1, 2])
+
+    def test_a_pause_does_not_use_up_the_retry(self):
+        leases = []
+
+        async def work(partition, lease, ending, state):
+            leases.append(lease)
+            await asyncio.Event().wait()
+
+        def check_health(worker, real=Worker._check_health):
+            with mock.patch.object(worker, "group", mock.Mock(wraps=worker.group, lapsed=True)):
+                return real(worker)
+
+        hung = self.start(work, count=1)
+        until(lambda: leases)
+        self.start(count=1)
+        until(lambda: self.held() == [1, 2])
+        with mock.patch.object(Worker, "_check_health", check_health):
+            expire(leases[0])
+            until(lambda: len(leases) == 2)
+        expire(leases[1])
+        until(lambda: len(leases) == 3)
+        expire(leases[2])
+        hung.reported("has left the group")
 
     def test_calls_that_time_out_one_after_the_other_are_retried(self):
         rounds = []

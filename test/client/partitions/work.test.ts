@@ -185,6 +185,29 @@ for (let slowMs = 2_100; slowMs <= 5_100; slowMs += 200) {
   })
 }
 
+for (const [causes, leaves] of [
+  [['pause', 'timeout'], false],
+  [['timeout', 'pause'], false],
+  [['pause', 'pause'], true],
+  [['timeout', 'timeout'], true],
+  [['pause', 'timeout', 'timeout'], true],
+] as const) {
+  testFleet(`a worker ${leaves ? 'leaves' : 'stays'} after: ${causes.join(', ')}`, async (t, fleet, cluster) => {
+    const options = { count: 2, ttl: '2s', renewFor: '2s' } as const
+    const next: string[] = []
+    await fleet.start(1, options, async (_partition, _lease, signal) => {
+      const cause = next.shift()
+      if (cause === 'pause') fleet.workers[0]!.machine.stall(3_000)
+      if (cause !== undefined) await once(signal, 'abort')
+      return 'idle' as const
+    })
+    await fleet.start(1, options)
+    next.push(...causes)
+    await cluster.advance(25_000)
+    t.strictSame([next, fleet.shares], [[], leaves ? [0, 2] : [1, 1]])
+  })
+}
+
 testFleet('rare hangs never suspend a partition', async (t, fleet, cluster) => {
   let hangs = 0
   await fleet.start(1, { count: 1 }, () => (hangs-- > 0 ? hang() : 'idle'))

@@ -55,6 +55,7 @@ class Worker:
         self._health: Literal["working", "suspect", "stuck"] = "working"
         self._health_until = -math.inf
         self._times_stuck = 0
+        self._retried: set[str] = set()  # The causes of timeouts after which it has tried again at once.
         self._problem: str | None = None  # The error of the last poll, so that a lasting one is reported once.
         self._poll_wakeup = transport.runtime.wakeup()
         self._polling = False
@@ -105,6 +106,7 @@ class Worker:
         """A round has returned or raised in time, `ran` seconds into its tenure."""
         with lock():
             self._health, self._times_stuck = "working", 0
+            self._retried.clear()
             if ran >= _RECOVERED:
                 self._abandoned.pop(partition, None)
 
@@ -238,13 +240,17 @@ class Worker:
                 self._timed_out()
             # A later timeout of a call that is already running must not count as a failed retry.
             if self._health == "suspect" and not any(tenure.may_time_out for tenure in self._tenures):
-                # One pause of the process also times calls out, but then they return, or the membership has ended too.
-                # A task is canceled before it can return.
-                hangs = any(self._abandoned.values()) and not self.options.is_async and not self.group.lapsed
-                excused = self._times_stuck == 0 and not hangs
-                delay = max(_REJOIN_MIN, _REJOIN_TTLS * self.options.ttl) * 2 ** min(max(0, self._times_stuck - 1), 6)
-                self._health, self._health_until = "working" if excused else "stuck", time.monotonic() + delay
-                self._times_stuck += 1
+                # A pause of the process ends the membership too, and slow work returns, or is canceled if it is a task.
+                # Each gets one retry; hung work gets none.
+                hangs = any(self._abandoned.values()) and not self.options.is_async
+                cause = "pause" if self.group.lapsed else None if hangs else "slow work"
+                if cause is not None and cause not in self._retried:
+                    self._retried.add(cause)
+                    self._health = "working"
+                else:
+                    delay = max(_REJOIN_MIN, _REJOIN_TTLS * self.options.ttl) * 2 ** min(self._times_stuck, 6)
+                    self._health, self._health_until = "stuck", time.monotonic() + delay
+                    self._times_stuck += 1
             return kept
 
     async def _stay_out(self) -> None:
