@@ -368,8 +368,8 @@ export class Client extends LeaseClient {
    * same windows, even if one ends meanwhile. For each of a row's `plans`, the tokens to bill are
    * `used - reserved + cleared - clearedReserved`.
    *
-   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `UPGRADE_PENDING` for `endedSince` or `key` if the member runs
-   * 0.4.0 or older.
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `INVALID_ARGUMENT` for a shared quota that has no records of keys,
+   * or `UPGRADE_PENDING` for `endedSince` or `key` if the member runs 0.4.0 or older.
    * @example
    * ```ts
    * const { usage, next } = await client.listUsage('api', { endedSince: new Date('2031-02-01'), per: 'month' })

@@ -210,6 +210,13 @@ t.test('a handover warns if it stops waiting', async (t) => {
   t.match(released, { atMs: 200, warnings: [/waited 200 ms for work that is still running/] })
 })
 
+claim('a handover to a recipient reports an expiry that nobody has noticed', async (t, cluster) => {
+  const lease = await cluster.until(cluster.client().acquire('n', { ttl: 3_000 }))
+  await cluster.advance(lease.remainingMs() + 1)
+  t.equal(lease.lost, null)
+  t.match(await cluster.until(failure(lease.handover({ to: 'b' }))), { code: 'LEASE_LOST', reason: 'expired' })
+})
+
 claim('a handover does not hide that the lease expired under the work', async (t, cluster) => {
   const expired = cluster.client().withLease('n', { ttl: 300 }, (lease) => {
     cluster.time.after(0, () => lease.handover())

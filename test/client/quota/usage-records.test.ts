@@ -81,6 +81,17 @@ claim('keepUsage keeps usage and plans, and accepts settles; a plain delete eras
   t.equal((await cluster.until(client.getKey('q', 'k'))).remaining, 100)
 })
 
+claim('a quota that becomes shared can be listed only if its keys have records', async (t, cluster) => {
+  const { client, amounts, reserve } = await setUp(cluster)
+  const makeShared = () => cluster.until(client.setQuota('q', { bandwidths: ['1/s'] }))
+  await makeShared()
+  t.match(await failure(amounts()), { code: 'INVALID_ARGUMENT', message: /not a per-key quota/ })
+  await cluster.until(client.setQuota('q', SPEC))
+  await reserve(5)
+  await makeShared()
+  t.strictSame(await amounts(), { own: [5, 5, 0, 0] })
+})
+
 claim('only limits a reset to the rates, or to one period', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('q', { perKey: true, bandwidths: ['10/h'], allowances: ['20/day', '30/month'] }))

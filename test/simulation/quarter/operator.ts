@@ -91,8 +91,12 @@ export class Operator {
   /** While the quota is broken, every deploy is a revert. */
   async deploy(wanted: Deploy): Promise<void> {
     const deploy = this.isBroken ? 'revert' : wanted
-    const { quota } = this.#business
-    this.isBroken = deploy === 'prune' || deploy === 'no longer per-key'
+    const { quota, ledger, customers } = this.#business
+    const breaks = deploy === 'prune' || deploy === 'no longer per-key'
+    // The invoice job can list such a quota only if its keys have records.
+    if (breaks && !ledger.charges.some((charge) => charge.quota === quota && charge.takenAtMs !== undefined))
+      await this.change('grant', customers[0]!)
+    this.isBroken = breaks
     await this.#counted(deploy, null, () => {
       switch (deploy) {
         case 'new limits':

@@ -127,7 +127,8 @@ async function passOn(process: ApplicationProcess, method: string, start: () => 
 async function handOverLater(process: ApplicationProcess, lease: Lease, job: Job, holders: readonly string[]) {
   const { rng } = process
   await process.sleep(rng.between(0, job.durationMs))
-  if (lease.lost !== null) return
+  // Work that outlasts its `renewFor` stops early, and then nothing renews the lease.
+  if (!isHeld(lease)) return
   const options = { ...(rng.chance(0.2) && { drain: 50 }), ...(rng.chance(0.4) && { to: rng.pick(holders) }) }
   await passOn(process, 'handover', () => process.leases.handOver(lease, options))
 }
