@@ -18,7 +18,7 @@ import { untilGranted } from './unlimited-wait.js'
 
 /** Each name costs one round trip. */
 const NAMES_MAX = 100
-/** A renewal starts below half of the TTL, so at least 3/8 of it is left for the reply. */
+/** A renewal is due at half of the TTL or earlier, so at least 3/8 of it is left for the reply. */
 const CHECKS_PER_TTL = 8
 
 /** A name for `acquireAll()`, with a `slots` of its own instead of the option's. */
