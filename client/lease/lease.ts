@@ -32,6 +32,13 @@ const RENEWALS_MAX = 3
 const minTooLargeError = (minMs: number, maxMs: number, ttlMs: number) =>
   invalidArgument(`min must be at most ${maxMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`)
 
+/** A renewal that has used up half of the TTL shows a stall or a slow cluster, which may pass, and not a wrong `min`. */
+function shortRenewalsError(minMs: number, leftMs: number, ttlMs: number): LeaseholdError {
+  if (leftMs >= ttlMs / 2) return minTooLargeError(minMs, leftMs, ttlMs)
+  const detail = `cannot ensure ${minMs} ms: renewals leave only ${leftMs} ms, because the cluster is slow or this process stalls; retry, or raise ttl (${ttlMs} ms)`
+  return new LeaseholdError('UNREACHABLE', detail, { executed: 'yes' })
+}
+
 /** `await using` waits no longer than this for the release. */
 export const DISPOSE_MS = 2_000
 
@@ -186,8 +193,9 @@ export class Lease implements AsyncDisposable {
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost, or a handover has aborted its work's signal.
-   * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if renewals cannot provide `min`, `ABORTED`, or the error of a
-   * renewal that failed while the lease was still valid.
+   * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if renewals cannot provide `min`, or `UNREACHABLE` if that is
+   * because they take over half of the TTL. Also `ABORTED`, or the error of a renewal that failed while the lease was
+   * still valid.
    * @example
    * ```ts
    * await lease.ensure('2s')
@@ -469,7 +477,7 @@ export class Lease implements AsyncDisposable {
         continue
       }
       // Replies are too slow for this `min`, or the local clocks are. Continuing would renew forever.
-      if (renewals++ === RENEWALS_MAX) throw minTooLargeError(minMs, leftMs, this.ttlMs)
+      if (renewals++ === RENEWALS_MAX) throw shortRenewalsError(minMs, leftMs, this.ttlMs)
       await this.#renew(leftMs, options?.signal)
     }
   }

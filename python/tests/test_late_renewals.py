@@ -47,6 +47,29 @@ class LateRenewalCase(Case):
         threading.Thread(target=lambda: until(lambda: len(self.renewals) > renewals) and self.answer.set()).start()
 
 
+class SlowRenewalsTest(Case):
+    def test_lead_campaigns_again_unless_min_is_too_close_to_the_ttl(self):
+        advance, leases, left = self.fast_forward(), [], 0.2
+
+        def handle(request):
+            share = left if b"/renew" in request else 1
+            return response(200, {**GRANT, "ttlMs": TTL * 1000, "remainingMs": round(share * TTL * 1000)})
+
+        def work(lease):
+            leases.append(lease)
+            advance(0.8 * TTL)
+            return "again" if len(leases) == 1 else "stop"
+
+        client = self.connect(Stub(self, handle).url)
+        with self.assertLogs("leasehold", "WARNING") as logs:
+            client.lead("a", work, ttl=TTL)
+        self.assertIn("renewals leave only", logs.output[0])
+        self.assertIsNot(leases[0]._grant, leases[1]._grant)
+        lease, left = client.acquire("a", ttl=TTL), 0.6
+        advance(0.5 * TTL)
+        self.fails("INVALID_ARGUMENT", lease.ensure, 0.7 * TTL)
+
+
 class BlockingTest(LateRenewalCase):
     def setUp(self):
         super().setUp()

@@ -232,10 +232,16 @@ class Grant:
             if self.check() >= seconds:
                 return
             await self.renew(enough=seconds)
-        if (left := self.check()) < seconds:
-            raise InvalidArgumentError(
-                f"cannot ensure {seconds:g} s: renewals leave only {left:.3f} s; use a longer ttl"
-            )
+        if (left := self.check()) >= seconds:
+            return
+        detail = f"cannot ensure {seconds:g} s: renewals leave only {left:.3f} s"
+        if left >= self.ttl / 2:
+            raise InvalidArgumentError(f"{detail}; use a longer ttl")
+        # A renewal that has used up half of the TTL shows a stall or a slow cluster, which may pass.
+        detail += ", because the cluster is slow or this process stalls; retry, or use a longer ttl"
+        slow = LeaseholdError("UNREACHABLE", detail, retryable=True, executed="yes")
+        self.failed_renewals.add(slow)
+        raise slow
 
     async def release(self, timeout: float = math.inf) -> bool:
         with lock():

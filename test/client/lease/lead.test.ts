@@ -162,3 +162,27 @@ claim('await using releases, for a bounded time, and never throws', async (t, cl
   await cluster.until(other[Symbol.asyncDispose]())
   t.ok(cluster.time.nowMs - fromMs <= 2_100)
 })
+
+for (const [min, stallMs] of [
+  [undefined, 3_500],
+  [2_000, 2_100],
+  [3_000, 2_100],
+] as const)
+  claim(`with min ${min}, lead campaigns again after three renewals of ${stallMs} ms`, async (t, cluster) => {
+    const machine = cluster.machine()
+    const client = cluster.client({ machine })
+    await cluster.until(client.get('n'))
+    const errors: unknown[] = []
+    cluster.network.latencyMs = (direction) => {
+      if (direction === 'up' && errors.length === 0) machine.stall(stallMs)
+      return 1
+    }
+    const tokens: number[] = []
+    const leading = client.lead('n', { ttl: 4_000, min, onError: (error) => errors.push(error) }, async (lease) => {
+      tokens.push(lease.token)
+      return 'stop'
+    })
+    await cluster.until(leading)
+    t.match(errors, [{ code: 'UNREACHABLE', retryable: true, message: /renewals leave only/ }])
+    t.strictSame(tokens, [2])
+  })
