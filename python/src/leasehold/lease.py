@@ -239,7 +239,7 @@ class Grant:
             raise InvalidArgumentError(f"{detail}; use a longer ttl")
         # A renewal that has used up half of the TTL shows a stall or a slow cluster, which may pass.
         detail += ", because the cluster is slow or this process stalls; retry, or use a longer ttl"
-        slow = LeaseholdError("UNREACHABLE", detail, retryable=True, executed="yes")
+        slow = LeaseholdError("UNREACHABLE", detail, retryable=True, executed="unknown")
         self.failed_renewals.add(slow)
         raise slow
 
