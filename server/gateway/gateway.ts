@@ -7,6 +7,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo, ListenOptions, Socket } from 'node:net'
 import { ERRORS, OK, OP, ProtocolError, type Rights } from '@leasehold/protocol'
 import { AuthContext, CLIENT_BYTES, headerBytes, type Intake, MemoryAccount, USE } from '../intake/index.js'
+import { drainAcceptQueue } from '../listener/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 import { GatewayConnection } from './connection.js'
 import { keysToTry } from './cors.js'
@@ -125,6 +126,7 @@ export class Gateway {
     for (const connection of this.#connections.values()) connection.drain()
     if (clock.monotonicMs() - this.#probedAtMs < L.probedWithinMs)
       await new Promise<void>((resolve) => clock.after(L.unreadyMs, resolve))
+    await drainAcceptQueue(this.#server, L.drainMs / 2)
     const cancel = clock.after(L.drainMs, () => this.#server.closeAllConnections())
     await new Promise((resolve) => this.#server.close(resolve))
     cancel()

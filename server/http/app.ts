@@ -10,6 +10,7 @@ import { ERRORS } from '@leasehold/protocol'
 import { type FastifyError, fastify } from 'fastify'
 import { Authenticator, type AuthenticatorOptions } from '../access/index.js'
 import { CLIENT_BYTES, type Intake, USE } from '../intake/index.js'
+import { drainAcceptQueue } from '../listener/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
@@ -129,6 +130,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   if (options.loadConsole !== undefined) consoleRoutes(app, options.loadConsole)
   // The last preClose hook: connections that are still open after the grace period are closed by force.
   app.addHook('preClose', async () => {
+    await drainAcceptQueue(app.server, limits.graceMs / 2)
     options.clock.after(limits.graceMs, () => app.server.closeAllConnections())
   })
   await app.ready()

@@ -71,7 +71,7 @@ export const HTTP_LIMITS = {
 
   /** At shutdown, how long to wait for in-flight requests. */
   drainMs: 2_000,
-  /** At shutdown, how long to wait for connections to close by themselves. */
+  /** At shutdown, how long to wait for connections to close by themselves. The accept queue gets half as long. */
   graceMs: 500,
 } as const
 
@@ -86,5 +86,5 @@ assertRules('HTTP', [
   [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
   [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reattach its waiter before a stale attempt disconnects it'],
   [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
-  [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
+  [l.drainMs + 2.5 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
 ])

@@ -162,7 +162,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(async () => engine.release?.())
   const empty = await isEmpty(disk)
   // During recovery, refuse connections: clients then fail over at once instead of waiting.
-  if (!empty && config.address.port !== 0) responder.stopListening()
+  if (!empty && config.address.port !== 0) await responder.stopListening()
   // Loading the HTTP module is the slowest step besides recovery, so it overlaps with bootstrap and recovery.
   const loading = import('../http/index.js')
   if (empty) {
@@ -234,7 +234,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   warnAboutSecurityGaps(config, replica.state.access.enabled, peerListener !== null)
   await engine.awaitReady?.(replica)
   const gatewayUrl = gateway && (await openGateway(gateway, intake, config, onClose))
-  responder.stopListening()
+  await responder.stopListening()
   await http.listen({ ...responder.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   const bound = http.server.address() as AddressInfo
   const url = urlOf(config, { host: bound.address, port: bound.port })

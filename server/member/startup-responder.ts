@@ -9,10 +9,12 @@ import { type AddressInfo, Server as TcpServer } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
 import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
+import { drainAcceptQueue } from '../listener/index.js'
 import { type Address, isWildcard, listenOptions } from '../peers/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 
 const RETRY_AFTER_MS = 1_000
+const ACCEPT_MS_MAX = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
 /** A `Refresh` header would not do: at a URL with a fragment, which every view has, browsers send no new request. */
 const RELOADING_PAGE = `<!doctype html><html lang="en"><title>Leasehold</title><p>This member is starting. Retrying.</p>
@@ -79,10 +81,15 @@ export class StartupResponder {
   }
 
   /**
-   * Frees the port at once. Connections that were accepted still get their response: without one, a client cannot know
+   * Frees the port. Connections that are already established still get their response: without one, a client cannot know
    * that its request was not executed. Idempotent; the responder can be reopened.
    */
-  stopListening(): void {
+  async stopListening(): Promise<void> {
+    if (this.#server !== null) await drainAcceptQueue(this.#server, ACCEPT_MS_MAX)
+    this.#closeListener()
+  }
+
+  #closeListener(): void {
     const server = this.#server
     this.#server = null
     if (server === null) return
@@ -96,7 +103,7 @@ export class StartupResponder {
 
   /** Frees the port, and closes all connections. */
   async close(): Promise<void> {
-    this.stopListening()
+    this.#closeListener()
     const closed = [...this.#draining].map((server) => once(server, 'close'))
     for (const server of this.#draining) server.closeAllConnections()
     await Promise.all(closed)

@@ -21,6 +21,7 @@ import { FakeQuotaService } from '../http/support/fake-quota-service.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { decisionOf } from '../support/decisions.js'
 import { memoryReplica, serve } from '../support/member.js'
+import { closeWithQueuedRequests } from '../support/queued-requests.js'
 import { midMonthClock, RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { send } from './send.js'
@@ -417,6 +418,11 @@ t.test('shutdown answers the checks in flight, and does not wait for one that ha
   t.match(await answered, { status: 204, headers: { connection: 'close' } })
   await Promise.all([closed, hung])
   await until(() => intake.inFlight === 0)
+})
+
+t.test('shutdown answers the connections in the accept queue', async (t) => {
+  const { gateway, port } = await fixture(t)
+  t.strictSame(await closeWithQueuedRequests(port, 4, () => gateway.close()), Array(4).fill('503'))
 })
 
 /** A clock on which delays of this length end only when the test runs them. */

@@ -5,6 +5,7 @@ import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
 import t, { type Test } from '#tap'
 import { createApp, serve } from '../support/member.js'
+import { closeWithQueuedRequests } from '../support/queued-requests.js'
 import { RawSession } from '../support/raw-session.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -178,6 +179,11 @@ t.test('closing is idempotent, and takes bounded time with connections open', as
   await until(() => served.telemetry.receivedCount === 1)
   await Promise.all([served.close(), served.close()])
   t.type(await stuck, Error, 'a request that never ends does not block shutdown')
+})
+
+t.test('shutdown answers the connections in the accept queue', async (t) => {
+  const served = await serve({ limits: { graceMs: 1_400 } })
+  t.strictSame(await closeWithQueuedRequests(served.port, 10, served.close), Array(10).fill('503'))
 })
 
 t.test('requests admitted before shutdown are answered, over both HTTP and sessions', async (t) => {

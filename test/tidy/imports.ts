@@ -23,6 +23,7 @@ const policy = (modules: string[], types: string[] = [], packages: string[] = []
 const ANY: ImportPolicy = { ...policy(['*'], [], ['*']), deepImports: true }
 const BELOW_MEMBER = [
   'ports',
+  'listener',
   'tls',
   'machine',
   'storage',
@@ -45,6 +46,7 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   protocol: policy([], [], ['@msgpack/msgpack']),
   'server/ports': policy([]),
   'server/forecast': policy([]),
+  'server/listener': policy([], ['node:net'], ['node:timers/promises']),
   // Handles the certificates of both the client port and the peer port.
   'server/tls': policy(['server/ports'], [], ['node:*']),
   'server/machine': policy([]),
@@ -72,12 +74,24 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['server/replica', 'server/ports'],
   ),
   'server/http': policy(
-    ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast', 'server/ports'],
+    [
+      'server/session',
+      'server/access',
+      'server/intake',
+      'server/replica',
+      'server/forecast',
+      'server/listener',
+      'server/ports',
+    ],
     ['server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
   // Shares the middleware's key functions, so that both charge the same buckets.
-  'server/gateway': policy(['server/intake', 'server/tls'], [], ['@leasehold/client/ratelimit', 'node:*']),
+  'server/gateway': policy(
+    ['server/intake', 'server/listener', 'server/tls'],
+    [],
+    ['@leasehold/client/ratelimit', 'node:*'],
+  ),
   'server/member': { ...policy(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), deepImports: true },
   'server/cli': ANY,
   'server/bin': ANY,

@@ -7,6 +7,7 @@ import { freePorts } from '#bench/system/ports.js'
 import { StartupResponder } from '#server/member/startup-responder.js'
 import { listenOptions } from '#server/peers/index.js'
 import t, { type Test } from '#tap'
+import { closeWithQueuedRequests } from '../../support/queued-requests.js'
 
 async function open(t: Test, port = 0): Promise<StartupResponder> {
   const responder = new StartupResponder({ host: '127.0.0.1', port })
@@ -113,7 +114,7 @@ t.test('connections that were accepted get their response after the port has bee
   for (const { socket, sent } of clients) socket.write(take.slice(0, sent))
   // Connections are accepted in order.
   await fetch(`${urlOf(responder)}/healthz`)
-  responder.stopListening()
+  await responder.stopListening()
   const next = await open(t, port)
   for (const { socket, sent } of clients) {
     socket.write(take.slice(sent))
@@ -122,4 +123,24 @@ t.test('connections that were accepted get their response after the port has bee
   const [received] = await Promise.all([text(silent), responder.close()])
   t.equal(received, '', 'close does not wait for a silent client')
   t.equal((await fetch(`${urlOf(next)}/healthz`)).status, 200)
+})
+
+t.test('connections in the accept queue get their response too', async (t) => {
+  for (const count of [1, 2, 30]) {
+    const responder = await open(t)
+    const outcomes = await closeWithQueuedRequests(responder.address.port, count, () => responder.stopListening())
+    t.strictSame(outcomes, Array(count).fill('503'))
+  }
+})
+
+t.test('the port is handed over even if the accept queue never empties', async (t) => {
+  const port = (await freePorts(1))[0]!
+  const responder = await open(t, port)
+  let next = setImmediate(function dial() {
+    const socket = connect(port, '127.0.0.1', () => socket.resetAndDestroy()).on('error', () => undefined)
+    next = setImmediate(dial)
+  })
+  await responder.stopListening()
+  clearImmediate(next)
+  await t.resolves(open(t, port))
 })
