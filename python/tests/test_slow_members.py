@@ -1,5 +1,6 @@
-"""On simulated clocks: work that calls `ensure()` keeps its lease when handshakes and writes become slow."""
+"""On simulated clocks: work keeps its lease when handshakes and writes become slow."""
 
+import contextlib
 import itertools
 import json
 import math
@@ -17,7 +18,8 @@ class SimulatedCluster:
     def __init__(self, ttl):
         self.grant = 200, {}, json.dumps({**GRANT, "ttlMs": 1000 * ttl, "remainingMs": 1000 * ttl}).encode()
         self.now = self.handshake = self.write = self.last_reply_at = 0.0
-        self.stopped, self.readers = None, []
+        self.stopped = self.frozen = None
+        self.readers, self.requests = [], 0
 
     def sleep(self, seconds):
         end = self.now + seconds
@@ -28,6 +30,7 @@ class SimulatedCluster:
 
     def submit(self, read):
         self.readers.append((self.last_reply_at, read))
+        self.readers.sort(key=lambda reader: reader[0])
         return True
 
     async def open(self, runtime, endpoint, _context, _name, deadline):
@@ -53,8 +56,10 @@ class SimulatedConnection:
         """A request is queued for half of a write's time, and is dropped if its deadline passes meanwhile."""
         cluster, remaining = self.cluster, int(re.search(rb"Remaining-Ms: (\d+)", request)[1]) / 1000
         self.response = cluster.grant if remaining > cluster.write / 2 else (503, {}, b'{"code": "OVERLOADED"}')
-        cluster.last_reply_at = cluster.now + cluster.write
-        await spend(self.runtime, cluster.write, deadline)
+        delay = math.inf if self.host == cluster.frozen else cluster.write
+        cluster.last_reply_at = cluster.now + delay
+        cluster.requests += 1
+        await spend(self.runtime, delay, deadline)
         return self.response
 
     async def late_response(self, _wait):
@@ -69,21 +74,31 @@ async def spend(runtime, seconds, deadline):
 
 
 class SlowMembersTest(Case):
-    def test_work_keeps_its_lease_through_a_rolling_restart(self):
+    def setUp(self):
+        super().setUp()
         self.let_attempts_time_out()
+
+    @contextlib.contextmanager
+    def simulate(self, cluster, jitter=max, timeout=5):
+        with (
+            mock.patch("leasehold._clock.uptime", now := lambda: cluster.now),
+            mock.patch.multiple("time", monotonic=now, time=now, sleep=cluster.sleep),
+            mock.patch("leasehold._transport.jitter.uniform", jitter),
+            mock.patch("leasehold._http.Connection.open", cluster.open),
+        ):
+            client = self.connect([f"http://{name}.invalid" for name in "abc"], timeout=timeout)
+            client._transport.lanes.late_readers = cluster
+            yield client
+
+    def test_work_keeps_its_lease_through_a_rolling_restart(self):
         # The handshake, the write and the argument of ensure() are fractions of the TTL.
         cases = itertools.product((2, 4, 10, 15), (0, 0.05, 0.1, 0.13), (0, 0.05, 0.12), (0, 0.1, 0.25), (min, max))
         for ttl, handshake, write, needed, jitter in cases:
             cluster = SimulatedCluster(ttl)
             with (
                 self.subTest(ttl=ttl, handshake=handshake, write=write, needed=needed, jitter=jitter.__name__),
-                mock.patch("leasehold._clock.uptime", now := lambda cluster=cluster: cluster.now),
-                mock.patch.multiple("time", monotonic=now, time=now, sleep=cluster.sleep),
-                mock.patch("leasehold._transport.jitter.uniform", jitter),
-                mock.patch("leasehold._http.Connection.open", cluster.open),
+                self.simulate(cluster, jitter) as client,
             ):
-                client = self.connect([f"http://{name}.invalid" for name in "abc"], timeout=5)
-                client._transport.lanes.late_readers = cluster
                 lease = client.acquire("a", ttl=ttl)
                 cluster.handshake, cluster.write = handshake * ttl, write * ttl
                 while cluster.now < 3 * ttl:
@@ -91,3 +106,34 @@ class SlowMembersTest(Case):
                     lease.ensure(needed * ttl)
                     cluster.sleep(ttl / 50)
                 self.assertGreater(lease.remaining, 0)
+
+    def test_a_renewal_leaves_a_frozen_member_in_time_after_a_slow_write(self):
+        # The writes and the validity left are fractions of the TTL.
+        cases = itertools.product((2, 4, 10, 15), (0.2, 0.3), (0, 0.1, 0.2), (0.4, 2 / 3), (False, True))
+        for ttl, earlier, write, left, restarting in cases:
+            cluster = SimulatedCluster(ttl)
+            with (
+                self.subTest(ttl=ttl, earlier=earlier, write=write, left=left, restarting=restarting),
+                self.simulate(cluster, timeout=max(5, ttl)) as client,
+            ):
+                lease, state = client.acquire("a", ttl=ttl), client._transport._state
+                cluster.write = earlier * ttl
+                lease.renew()
+                cluster.sleep(max(0, lease.remaining - left * ttl))
+                first, second, _ = (endpoint.host for endpoint in state.endpoints)
+                cluster.stopped, cluster.frozen = (first, second) if restarting else (None, first)
+                cluster.write = write * ttl
+                lease.renew()
+                self.assertGreater(lease.remaining, 0.75 * ttl)
+
+    def test_a_slow_renewal_is_repeated_once_and_only_if_its_lease_is_at_risk_and_its_reply_can_be_read(self):
+        for ttl, write, late_size, requests in ((4, 0.8, 8, 1), (4, 2.2, 8, 2), (60, 2.2, 8, 1), (4, 2.2, 0, 1)):
+            cluster = SimulatedCluster(ttl)
+            with self.subTest(ttl=ttl, write=write, late_size=late_size), self.simulate(cluster) as client:
+                lease = client.acquire("a", ttl=ttl)
+                cluster.write = 0.9
+                lease.renew()
+                client._transport.lanes.late.size = late_size
+                cluster.write, cluster.requests = write, 0
+                lease.renew()
+                self.assertEqual(cluster.requests, requests)

@@ -38,9 +38,13 @@ class Lane:
         self.answered_at = -math.inf
         """When a member last responded to a request in this lane."""
 
+    @property
+    def has_room(self) -> bool:
+        return len(self.admitted) < self.size
+
     def enter(self, caller: Wakeup) -> None:
         with lock():
-            if self.queue or len(self.admitted) >= self.size:
+            if self.queue or not self.has_room:
                 self.queue[caller] = None
             else:
                 self.admitted.add(caller)
@@ -49,7 +53,7 @@ class Lane:
         with lock():
             self.queue.pop(caller, None)
             self.admitted.discard(caller)
-            while self.queue and ((first := next(iter(self.queue))) in self.admitted or len(self.admitted) < self.size):
+            while self.queue and ((first := next(iter(self.queue))) in self.admitted or self.has_room):
                 self.admitted.add(first)
                 first.set()
                 self.queue.pop(first, None)

@@ -229,7 +229,7 @@ class _ProcessState:
         self.warned_at = -math.inf
         self.budget = 10.0
         self.last_retry = -math.inf
-        self.write_patience = 0.0  # The least patience of a logged call. It follows how long the last one took.
+        self.write_patience = 0.0  # How long a logged call waits for a member. It follows how long the last one took.
         self.connect_patience = 0.0  # The same for a connection with its TLS handshake.
 
 
@@ -381,18 +381,23 @@ class Transport:
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = redials = 0
         refusal: LeaseholdError | None = None
-        last_response = ""
+        last_response, any_timed_out = "", False
         while True:
             await self._admit(sending)
             if not cleanup:
                 self.check_open()
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
+            any_timed_out = any_timed_out or sending.timed_out
             attempt, sending.timed_out = attempt + 1, False
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
-            patience = max(patience, state.write_patience if call.logged else 0.0)
             attempted_at = time.monotonic()
+            write_patience = state.write_patience if call.logged else 0.0
+            if call.on_late_success is not None and not any_timed_out and sending.lanes.late.has_room:
+                # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.
+                write_patience = min(write_patience, (call.expires - attempted_at) / 3)
+            patience = max(patience, write_patience)
             try:
                 reply = await self._attempt(sending, endpoint, attempt, patience)
                 if reply.status == 401 and attempt == 1:
@@ -638,7 +643,7 @@ class Transport:
     def _keep_for_late_response(self, sending: _Sending, one: _Unanswered) -> None:
         lanes, late = sending.lanes, sending.lanes.late
         with lock():
-            if len(sending.unanswered) < _UNANSWERED_MAX and len(late.admitted) < late.size:
+            if len(sending.unanswered) < _UNANSWERED_MAX and late.has_room:
                 sending.unanswered.append(one)
                 sending.connection = None
                 late.enter(one.place)
