@@ -3,6 +3,7 @@
  *
  * - One request stays open while many later ones finish. The cluster is asked to keep its record, and only once it has
  *   confirmed that does the mark pass the request. Its retries and its cancel therefore always find the record.
+ *   After LIMIT_REACHED, one later request is enough, because many clients may share their principal's limit.
  * - A burst of requests has finished, and none follows to acknowledge it. The process may be about to exit.
  *
  * Both need format 6, and are best effort: without them, records stay until the mark passes them or they expire.
@@ -17,6 +18,8 @@ import type { SessionListener } from './session.js'
 
 const OPTIONS = { timeoutMs: 5_000 } as const
 const KEEPS_IN_FLIGHT_MAX = 256
+/** Fewer, because LIMIT_REACHED has other causes too, and then they only add load. */
+const KEEPS_AT_LIMIT_MAX = 16
 /** How long nothing is sent after a failure. */
 const PAUSE_MS = { unsupported: 10_000, other: 250 } as const
 /** Limits the acknowledgments of a client that sends one burst after another, each of which acknowledges the last. */
@@ -37,8 +40,16 @@ export class Acknowledger implements SessionListener {
   }
 
   lagging(): void {
+    this.#keepStragglers(KEEPS_IN_FLIGHT_MAX, false)
+  }
+
+  limitReached(): void {
+    this.#keepStragglers(KEEPS_AT_LIMIT_MAX, true)
+  }
+
+  #keepStragglers(countMax: number, atLimit: boolean): void {
     if (this.#keepsInFlight > 0 || !this.#maySend()) return
-    for (const seq of this.#deps.session.stragglers(KEEPS_IN_FLIGHT_MAX)) void this.#keep(seq)
+    for (const seq of this.#deps.session.stragglers(countMax, atLimit)) void this.#keep(seq)
   }
 
   finished(seq: number): void {

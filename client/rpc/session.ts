@@ -28,6 +28,8 @@ const PASS_AFTER = { requests: 1_000, perWait: 10 } as const
 export interface SessionListener {
   /** There are stragglers. */
   lagging(): void
+  /** The cluster has rejected a request with LIMIT_REACHED, perhaps because it has too many records. */
+  limitReached(): void
   /** This request has finished. */
   finished(seq: number): void
   /** No request is open, and the cluster still has the records of several. */
@@ -76,20 +78,20 @@ export class Session {
     return seq
   }
 
-  /** The oldest open requests that hold back the records of too many finished ones. */
-  stragglers(countMax: number): number[] {
+  /** The oldest open requests that hold back the records of too many finished ones: with `atLimit`, of any. */
+  stragglers(countMax: number, atLimit: boolean): number[] {
     const found: number[] = []
     for (const seq of this.#unanswered) {
-      if (found.length === countMax || !this.#isStraggler(seq, found.length)) break
+      if (found.length === countMax || !this.#isStraggler(seq, found.length, atLimit)) break
       found.push(seq)
     }
     return found
   }
 
   /** `rank` is the number of open requests before this one. */
-  #isStraggler(seq: number, rank: number): boolean {
+  #isStraggler(seq: number, rank: number, atLimit = false): boolean {
     const open = this.#unanswered.size - rank
-    return this.#next - seq - open > STRAGGLER_AFTER.requests + STRAGGLER_AFTER.perOpen * open
+    return this.#next - seq - open > (atLimit ? 0 : STRAGGLER_AFTER.requests + STRAGGLER_AFTER.perOpen * open)
   }
 
   /** Moves `lowest` past a request whose record the cluster has agreed to keep. */

@@ -105,6 +105,27 @@ t.test('the mark passes a request only once the cluster has its record, and olde
   }
 })
 
+t.test('at the limit of records, the mark passes long waits at once, and the rejected call succeeds', async (t) => {
+  for (const waits of [1, 3, 20]) {
+    for (const room of [1, 19]) {
+      const world = new FakeWorld()
+      world.greet = (connection) => connection.welcome(4)
+      world.answer = (request) => {
+        if (request.op === OP.keepRecord) return [OK, true]
+        if (request.op !== OP.acquire) return world.obliging(request)
+        const { key, lowest } = requestTokenOf(request)
+        if (Number(key) <= waits) return [QUEUED, 1]
+        const finished = Number(key) - Math.max(lowest, waits + 1)
+        return finished >= room ? error('LIMIT_REACHED') : world.obliging(request)
+      }
+      const client = world.client()
+      for (let n = 0; n < waits; n++) void failure(client.acquire(`n${n}`, { wait: '1h' }))
+      for (let n = 0; n < 30; n++) await world.time.until(client.acquire(`m${n}`))
+      t.equal(world.got(OP.keepRecord).length, waits, `${waits} waits, with room for ${room} more records`)
+    }
+  }
+})
+
 t.test('a cancel that fails on an open connection is repeated, so that the mark moves on', async (t) => {
   const world = new FakeWorld()
   world.answer = (request) => (request.op === OP.acquire ? [QUEUED, 1] : error('LIMIT_REACHED'))
