@@ -22,7 +22,7 @@ export interface MainWork extends Candidate {
 }
 
 export interface DrainOptions {
-  /** The reason with which to interrupt tasks, once only those that can be interrupted are left. */
+  /** Set by a handover: the reason with which to interrupt tasks, once only those that can be interrupted are left. */
   readonly interruption?: () => Error
   /** Called once, with the tasks that the drain was still waiting for. */
   readonly onEnd: (running: readonly Task[]) => void
@@ -85,6 +85,13 @@ export class ActiveWork {
       else if (drain.uninterruptible === 0 && drain.interruption !== undefined)
         for (const task of [...drain.tasks]) task.main!.interrupt(drain.interruption())
     }
+  }
+
+  /** Ends the drains of the lease's handovers, whatever is still running. */
+  endHandovers(token: number): void {
+    const drains = this.#drains.get(token)
+    if (drains === undefined) return
+    for (const drain of [...drains]) if (drain.interruption !== undefined) this.#end(token, drain)
   }
 
   /** Ends every drain, whatever is still running. */

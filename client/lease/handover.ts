@@ -73,7 +73,7 @@ export function drainForHandover(
   })
   // A closing client ends its grants locally, but the cluster keeps them until their work has stopped.
   const onLoss = (): void => {
-    if (!grant.releasedByClose || grant.release !== null) end()
+    if (!grant.releasedByClose || grant.ending.released) end()
   }
   return () => {
     activeWork.advance(token, callingWork(deps, grant))

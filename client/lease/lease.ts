@@ -397,6 +397,7 @@ export class Lease implements AsyncDisposable {
     // After a failed transfer, another object has the grant.
     const grant = this.#deps.grants.get(this.token) ?? this.#grant
     const beforeClose = !grant.releasedByClose
+    const hadWork = this.#deps.activeWork.tasksOf(this.token).size > 0
     let startDrain = (): void => {}
     const forget = (): void => {
       if (this.#handover === result) this.#handover = null
@@ -409,7 +410,7 @@ export class Lease implements AsyncDisposable {
         } else
           this.#stepDown(args, drained, beforeClose)
             .finally(forget)
-            .then(() => resolve(drained), reject)
+            .then((lostUnnoticed) => resolve(drained && !(hadWork && lostUnnoticed)), reject)
       })
     })
     this.#handover = result
@@ -417,18 +418,22 @@ export class Lease implements AsyncDisposable {
     return result
   }
 
-  /** Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient. */
-  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<void> {
+  /**
+   * Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient.
+   * Resolves to true if the lease was lost after `close()` had stopped watching it, which only the release reveals.
+   */
+  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<boolean> {
     const grant = this.#grant
     if (to === null) {
       // A release would hide from `finish()` that the lease was lost under running work.
       const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
-      if (!lostUnderWork) await this.#release(callOptions)
-      return
+      const ended = lostUnderWork ? null : await this.#release(callOptions)
+      return grant.releasedByClose && ended !== null && ended !== 'released'
     }
     const stillHeld = beforeClose && grant.releasedByClose && grant.release === null
     if (this.#beforeTransfer === null && !stillHeld) this.assert()
     await this.#transfer(to, callOptions)
+    return false
   }
 
   /** Releases the lease. Waits at most 2 s and never throws. */
@@ -504,7 +509,10 @@ export class Lease implements AsyncDisposable {
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason
     this.#deps.grants.markReleased(grant)
-    return releaseGrant(this.#deps, grant, options)
+    const release = releaseGrant(this.#deps, grant, options)
+    // If `close()` has ended the grant locally, no loss signal tells a handover of this release.
+    this.#deps.activeWork.endHandovers(this.token)
+    return release
   }
 
   /** Throws before anything changes if the signal is already aborted. */

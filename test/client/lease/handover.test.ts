@@ -398,3 +398,29 @@ claim('close({ release: true }) makes a serving worker leave at any moment, as k
   }
   t.same([...outcomes], ['keepPlace false: up 1, down 0, running 0', 'keepPlace true: up 1, down 1, running 0'])
 })
+
+claim('a handover reports a lease that ended under its work, also while the client closes', async (t, cluster) => {
+  const operator = cluster.client()
+  let count = 0
+  for (const order of [['handover'], ['handover', 'close'], ['close', 'handover']]) {
+    for (const failedTransfer of [false, true]) {
+      for (const ending of ['none', 'release', 'finish', 'dispose', 'revoke', 'expire'] as const) {
+        const client = cluster.client()
+        const first = await cluster.until(client.acquire(`n${count++}`, { ttl: ending === 'expire' ? 500 : '1m' }))
+        const work = first.run(() => sleep(cluster.time, 1_500)).catch(() => {})
+        let lease = first
+        if (failedTransfer)
+          lease = ((await cluster.until(failure(first.transfer('nobody')))) as NotTransferredError).kept
+        const calls = order.map((call) => (call === 'close' ? client.close({ release: true }) : lease.handover()))
+        await cluster.advance(50)
+        if (ending === 'release') await cluster.until(lease.release())
+        if (ending === 'finish') await cluster.until(lease.finish())
+        if (ending === 'dispose') await cluster.until(first[Symbol.asyncDispose]())
+        if (ending === 'revoke') await cluster.until(operator.revoke(lease.name))
+        const results = await cluster.until(Promise.all([...calls, work]))
+        const label = `${order.join(', ')}, ${ending}${failedTransfer ? ', after a failed transfer' : ''}`
+        t.equal(results[order.indexOf('handover')], ending === 'none', label)
+      }
+    }
+  }
+})
