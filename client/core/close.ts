@@ -5,15 +5,13 @@
 
 import type { Grant } from '../lease/grant.js'
 import { releaseGrant } from '../lease/release.js'
-import { startRenewal } from '../lease/renewals.js'
-import { Alarm, Timeout } from '../time/timer-wheel.js'
+import { Timeout } from '../time/timer-wheel.js'
 import type { Core } from './assemble.js'
 
 /** The longest that close() waits for the cluster. */
 const CLOSE_MS = 1_000
 /** The longest that close() waits if it releases leases. Includes the wait for work under them to stop. */
 const CLOSE_RELEASE_MS = 2_000
-const RENEWALS_PER_TTL = 4
 
 /** `closeFeatures` closes quotas and pools while the connection is still open. */
 export async function closeCore(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
@@ -68,43 +66,23 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
   wheel.clear(timeout)
 }
 
-/** Ends the grant locally at once, which signals its work. Never rejects. */
+/** Ends the grant locally at once, which signals its work. A shadow takes its place until that has stopped. Never rejects. */
 function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
   const { activeWork, grants } = core
   const { token, worker } = grant.info
   return new Promise((resolve) => {
     const done = (): void => resolve()
-    const stopRenewing = continueRenewing(core, grant)
+    grant.releasedByClose = grant.lossReason === null
+    const shadow = grant.releasedByClose && activeWork.tasksOf(token).size > 0 ? grants.addShadow(grant) : null
     const onEnd = (running: readonly unknown[]): void => {
-      stopRenewing()
       if (running.length > 0) done()
       else releaseGrant(core, grant, { timeoutMs: CLOSE_RELEASE_MS }, worker?.exit).then(done, done)
+      shadow?.lose('released')
     }
     activeWork.drain(token, { onEnd })
-    grant.releasedByClose = grant.lossReason === null
-    grants.markReleased(grant)
+    grant.lose('released')
+    // That withdrew any renewal in flight.
+    grant.renewer?.checkNow()
     activeWork.advance(token)
   })
-}
-
-/**
- * Continues a grant's `renewFor` on a copy that only the cluster sees, because a short TTL would otherwise pass before
- * the work has stopped. Returns a function that stops.
- */
-function continueRenewing(core: Core, grant: Grant): () => void {
-  const { clocks, wheel } = core
-  const { renewer, info } = grant
-  if (renewer === null) return () => {}
-  const copy = grant.clone()
-  const schedule = (): void => wheel.set(alarm, clocks.monotonicMs() + info.ttlMs / RENEWALS_PER_TTL)
-  const alarm = new Alarm(() => {
-    if (renewer.leftMs() <= 0 || copy.lossReason !== null || grant.release !== null) return
-    startRenewal(core, copy, Math.min(info.ttlMs, renewer.leftMs()))
-    schedule()
-  })
-  schedule()
-  return () => {
-    wheel.clear(alarm)
-    copy.renewal?.withdrawUnlessAwaited()
-  }
 }

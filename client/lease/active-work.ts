@@ -24,6 +24,8 @@ export interface MainWork extends Candidate {
 export interface DrainOptions {
   /** Set by a handover: the reason with which to interrupt tasks, once only those that can be interrupted are left. */
   readonly interruption?: () => Error
+  /** Called when a task has stopped, while the drain still counts it as running. */
+  readonly beforeLeave?: () => void
   /** Called once, with the tasks that the drain was still waiting for. */
   readonly onEnd: (running: readonly Task[]) => void
 }
@@ -50,7 +52,10 @@ export class ActiveWork {
   leave(token: number, task: Task): void {
     const tasks = this.#tasks.get(token)
     if (tasks?.delete(task) && tasks.size === 0) this.#tasks.delete(token)
-    if (this.#drains.has(token)) this.advance(token, [task])
+    const drains = this.#drains.get(token)
+    if (drains === undefined) return
+    for (const drain of [...drains]) drain.beforeLeave?.()
+    this.advance(token, [task])
   }
 
   tasksOf(token: number): ReadonlySet<Task> {
@@ -85,13 +90,6 @@ export class ActiveWork {
       else if (drain.uninterruptible === 0 && drain.interruption !== undefined)
         for (const task of [...drain.tasks]) task.main!.interrupt(drain.interruption())
     }
-  }
-
-  /** Ends the drains of the lease's handovers, whatever is still running. */
-  endHandovers(token: number): void {
-    const drains = this.#drains.get(token)
-    if (drains === undefined) return
-    for (const drain of [...drains]) if (drain.interruption !== undefined) this.#end(token, drain)
   }
 
   /** Ends every drain, whatever is still running. */

@@ -3,6 +3,7 @@
  *
  * Invariants: it sends nothing after the limit, not even a retry, so hung work loses the lease at most one TTL later.
  * It never releases the grant, and does not keep the process alive. Several on one grant share its renewals.
+ * While the client closes, it renews only the grant's shadow.
  */
 
 import { durationMs, type LossReason } from '@leasehold/protocol/core'
@@ -73,26 +74,26 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
 
   #check(): void {
     const { clocks, closing, timeline, wheel } = this.#deps
-    const grant = this.#grant
+    const grant = this.#grant.ending.shadow ?? this.#grant
     const leftMs = grant.remainingMs()
     if (leftMs === 0) return
-    grant.renewer = this
+    if (!grant.isShadow) grant.renewer = this
     const { name, token } = grant.info
     let delayMs = timeline.leftMs(this.#from, this.#forMs)
     if (delayMs <= 0) {
       this.#renewal?.withdrawUnlessAwaited()
+      if (grant.isShadow) return
       const detail = `lease ${name} is no longer renewed, and expires in ${leftMs} ms. ${this.#overran()}`
       this.#onLimit(new LeaseLostError(name, token, 'expired', 'no', detail))
       return
     }
-    if (!closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(leftMs))
+    if (grant.isShadow || !closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(grant, leftMs))
     wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
   }
 
   /** Returns the time until the next check. */
-  #renewIfDue(leftMs: number): number {
+  #renewIfDue(grant: Grant, leftMs: number): number {
     const { clocks, drift } = this.#deps
-    const grant = this.#grant
     const { ttlMs } = grant.info
     const nowMs = clocks.monotonicMs()
     const checkMs = ttlMs / CHECKS_PER_TTL
@@ -102,13 +103,13 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
       // The backoff after a failed renewal must not outlast the lease.
       grant.notBeforeMs = Math.min(grant.notBeforeMs, nowMs + leftMs / 4)
       this.#startedMs = nowMs
-      this.#renewal = startRenewal(this.#deps, grant, leftMs, this.#renewed)
+      this.#renewal = startRenewal(this.#deps, grant, leftMs, this.checkNow)
     }
     return Math.min(checkMs, dueInMs > 0 ? dueInMs : POLL_MS)
   }
 
-  /** The next renewal may be due already, and the timer would fire only after another blocking step. */
-  readonly #renewed = (): void => {
+  /** Also follows each renewal: the next may be due already, and the timer would fire only after another blocking step. */
+  readonly checkNow = (): void => {
     if (this.bucket >= 0) this.due()
   }
 

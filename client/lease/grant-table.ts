@@ -29,6 +29,16 @@ export class GrantTable {
     this.onAdded?.(grant)
   }
 
+  /** Replaces a live grant with its shadow. See `Ending.shadow`. */
+  addShadow(grant: Grant): Grant {
+    const shadow = grant.clone()
+    shadow.connection = grant.connection
+    shadow.releasedByClose = true
+    grant.ending.shadow = shadow
+    this.#byToken.set(grant.info.token, shadow)
+    return shadow
+  }
+
   get(token: number): Grant | undefined {
     return this.#byToken.get(token)
   }

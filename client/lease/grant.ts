@@ -41,6 +41,8 @@ export interface PendingRenewal {
 export interface Renewer {
   /** How much longer it may renew. */
   leftMs(): number
+  /** Starts a renewal that is due, without waiting for its timer. Does nothing once it has stopped. */
+  checkNow(): void
   /** Why it could not prevent this end, as a sentence for a message, or null if renewals have nothing to do with it. */
   explain(reason: LossReason): string | null
 }
@@ -50,12 +52,17 @@ export interface PendingRelease {
   wait(options: RequestOptions): Promise<LossReason | null>
 }
 
-/** The requests with which the holder has tried to end a grant. */
+/** What the holder has done to end a grant. */
 interface Ending {
   /** Resolves when the latest transfer has ended in any way. */
   transfer: Promise<void> | null
   /** A release has begun. */
   released: boolean
+  /**
+   * `close()` ends a grant locally while the cluster still holds it for running work. This copy, which the application
+   * never sees, is renewed, expires and is revoked in its place.
+   */
+  shadow: Grant | null
 }
 
 export interface GrantInfo {
@@ -106,7 +113,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   /** Called once, when the renewal in flight ends in any way. */
   onRenewalEnded: (() => void) | null = null
   /** Shared with its clones, because a request by any of them ends all. */
-  ending: Ending = { transfer: null, released: false }
+  ending: Ending = { transfer: null, released: false, shadow: null }
   /** `close()` has ended it locally, and releases it once its work has stopped. */
   releasedByClose = false
   /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */
@@ -132,6 +139,10 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#deps = deps
     this.info = info
     this.#mark = mark
+  }
+
+  get isShadow(): boolean {
+    return this.ending.shadow === this
   }
 
   /** The renewal in flight. */
@@ -249,7 +260,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     return this.lossSignal()
   }
 
-  /** A live copy with the same validity, for when a transfer fails and the cluster keeps the grant. */
+  /** A live copy with the same validity, for when the cluster keeps a grant that ends locally. */
   clone(): Grant {
     const grant = new Grant(this.#deps, this.info, this.#mark)
     grant.#validityMs = this.#validityMs

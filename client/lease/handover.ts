@@ -50,7 +50,10 @@ export function drainForHandover(
   const listeners: (() => void)[] = []
   let ended = false
   const reason = to === null ? 'released' : 'transferred'
+  const current = (): Grant => grant.ending.shadow ?? grant
   const end = activeWork.drain(token, {
+    // Work that blocked the event loop ends before the timer of an expiry can fire.
+    beforeLeave: () => current().remainingMs(),
     interruption: () => {
       grant.interruption ??= new LeaseLostError(name, token, reason, 'no', `lease ${name} is being handed over`)
       return grant.interruption
@@ -71,20 +74,23 @@ export function drainForHandover(
       )
     end()
   })
-  // A closing client ends its grants locally, but the cluster keeps them until their work has stopped.
-  const onLoss = (): void => {
-    if (!grant.releasedByClose || grant.ending.released) end()
+  let renewal: BoundedRenewal | null = null
+  /** Runs again when the grant ends, because `close()` may have replaced it with a shadow. */
+  const watch = (): void => {
+    const lost = current().lossSignal()
+    if (lost.aborted) end()
+    else listeners.push(onAbort(lost, watch))
+    renewal?.checkNow()
   }
   return () => {
     activeWork.advance(token, callingWork(deps, grant))
     if (ended) return
     wheel.set(limit, clocks.monotonicMs() + drainMs)
     // Work that is an unrecognized caller cannot renew, and the handover must still succeed after `drainMs`.
-    const renewal = hasMainWork() ? new BoundedRenewal(deps, grant, drainMs, () => {}) : null
-    const lost = grant.lossSignal()
-    listeners.push(() => renewal?.stop(), onAbort(lost, onLoss), onAbort(callOptions.signal, end))
+    if (hasMainWork()) renewal = new BoundedRenewal(deps, grant, drainMs, () => {})
+    listeners.push(() => renewal?.stop(), onAbort(callOptions.signal, end))
     if (callOptions.signal?.aborted) end()
-    else if (lost.aborted) onLoss()
+    else watch()
   }
 }
 

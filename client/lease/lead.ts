@@ -11,6 +11,7 @@ import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { DISPOSE_MS, Lease } from './lease.js'
+import { unlessAborted } from './renewals.js'
 import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
 
 /**
@@ -120,7 +121,15 @@ export class LeaderLoop {
     } finally {
       // On 'stop', finish() has already waited for the release.
       if (outcome?.stop !== true) await this.#afterDrains(lease, () => lease[Symbol.asyncDispose]())
+      if (outcome?.stop === false) await this.#afterHandover(lease)
     }
+  }
+
+  /** In an outage, a handover outlasts the disposal. A campaign could then win the lease back before it returns. */
+  async #afterHandover(lease: Lease): Promise<void> {
+    const handover = Lease.handoverOf(lease)?.then(() => {})
+    // The handover's caller gets its error, and the next campaign checks the signal.
+    if (handover !== undefined) await unlessAborted(handover, this.#signal).catch(() => {})
   }
 
   /** No round renews the lease while a handover waits for other work, so a timer does. */

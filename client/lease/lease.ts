@@ -21,7 +21,7 @@ import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
+import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired, wasLost } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -112,6 +112,11 @@ export class Lease implements AsyncDisposable {
   /** Internal. */
   static grantOf(lease: Lease): Grant {
     return lease.#grant
+  }
+
+  /** Internal. The handover in progress. */
+  static handoverOf(lease: Lease): Promise<boolean> | null {
+    return lease.#handover
   }
 
   /** Internal. Throws unless the lease accepts new work. */
@@ -340,7 +345,8 @@ export class Lease implements AsyncDisposable {
 
   #transfer(to: string, options: RequestOptions): Promise<void> {
     const grant = this.#grant
-    const kept = this.#beforeTransfer ?? grant.clone()
+    const { shadow } = grant.ending
+    const kept = this.#beforeTransfer ?? (shadow ?? grant).clone()
     this.#beforeTransfer = kept
     this.#givenUp = true
     grant.lose('transferred')
@@ -365,6 +371,7 @@ export class Lease implements AsyncDisposable {
       },
     })
     grant.ending.transfer = this.#deps.grants.track('transfer', request)
+    shadow?.lose('transferred')
     return request
   }
 
@@ -397,7 +404,6 @@ export class Lease implements AsyncDisposable {
     // After a failed transfer, another object has the grant.
     const grant = this.#deps.grants.get(this.token) ?? this.#grant
     const beforeClose = !grant.releasedByClose
-    const hadWork = this.#deps.activeWork.tasksOf(this.token).size > 0
     let startDrain = (): void => {}
     const forget = (): void => {
       if (this.#handover === result) this.#handover = null
@@ -410,7 +416,7 @@ export class Lease implements AsyncDisposable {
         } else
           this.#stepDown(args, drained, beforeClose)
             .finally(forget)
-            .then((lostUnnoticed) => resolve(drained && !(hadWork && lostUnnoticed)), reject)
+            .then(() => resolve(drained), reject)
       })
     })
     this.#handover = result
@@ -418,22 +424,23 @@ export class Lease implements AsyncDisposable {
     return result
   }
 
-  /**
-   * Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient.
-   * Resolves to true if the lease was lost after `close()` had stopped watching it, which only the release reveals.
-   */
-  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<boolean> {
+  /** Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient. */
+  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<void> {
     const grant = this.#grant
+    const { shadow } = grant.ending
+    if (!drained && shadow !== null && wasLost(shadow)) {
+      if (to === null) return
+      throw shadow.lost
+    }
     if (to === null) {
       // A release would hide from `finish()` that the lease was lost under running work.
       const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
-      const ended = lostUnderWork ? null : await this.#release(callOptions)
-      return grant.releasedByClose && ended !== null && ended !== 'released'
+      if (!lostUnderWork) await this.#release(callOptions)
+      return
     }
     const stillHeld = beforeClose && grant.releasedByClose && grant.release === null
     if (this.#beforeTransfer === null && !stillHeld) this.assert()
     await this.#transfer(to, callOptions)
-    return false
   }
 
   /** Releases the lease. Waits at most 2 s and never throws. */
@@ -509,10 +516,7 @@ export class Lease implements AsyncDisposable {
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason
     this.#deps.grants.markReleased(grant)
-    const release = releaseGrant(this.#deps, grant, options)
-    // If `close()` has ended the grant locally, no loss signal tells a handover of this release.
-    this.#deps.activeWork.endHandovers(this.token)
-    return release
+    return releaseGrant(this.#deps, grant, options)
   }
 
   /** Throws before anything changes if the signal is already aborted. */

@@ -37,6 +37,10 @@ class RenewalCall extends Call implements PendingRenewal {
     this.keepAlive = false
   }
 
+  override isCleanup(): boolean {
+    return this.#grant.isShadow
+  }
+
   /** Resolves once the grant is renewed. Waiting keeps the process alive. */
   wait(): Promise<void> {
     if (this.#promise === null) {

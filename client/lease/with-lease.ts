@@ -93,10 +93,13 @@ export async function afterDrains<T>(
   return await next()
 }
 
-/** Throws LeaseLostError if a grant has ended, other than by its holder's own release or transfer. */
+/** Whether the grant has ended, other than by its holder's own release or transfer. */
+export const wasLost = ({ lossReason }: Grant): boolean =>
+  lossReason !== null && lossReason !== 'released' && lossReason !== 'transferred'
+
+/** Throws LeaseLostError if a grant was lost. */
 export function throwIfLost(grants: readonly Grant[]): void {
-  for (const { lossReason, lost } of grants)
-    if (lost !== null && lossReason !== 'released' && lossReason !== 'transferred') throw lost
+  for (const grant of grants) if (wasLost(grant)) throw grant.lost
 }
 
 /** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */

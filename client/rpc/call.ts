@@ -93,6 +93,8 @@ export abstract class Call extends Deadline {
   enqueued(): void {}
   /** Whether a retryable rejection fails the call instead of being retried. */
   endsOn?(code: ErrorCode): boolean
+  /** Whether `close()` needs this call, so that it may complete like a release. */
+  isCleanup?(): boolean
   /** Receives the result of an earlier attempt while others are unresolved. If it returns true, the call goes on. */
   awaitsLaterAttempt?(code: number, fields: readonly unknown[]): boolean
   /** How much longer the request may wait in a queue on the cluster. */

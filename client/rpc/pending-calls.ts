@@ -230,11 +230,11 @@ export class PendingCalls implements CallTable {
     this.#outbox.schedule()
   }
 
-  /** Fails calls with CLOSED. Without `all`, spares cancels and releases. With `all`, also rejects future calls. */
+  /** Fails calls with CLOSED. Without `all`, spares those that clean up. With `all`, also rejects future calls. */
   close(all: boolean): void {
     this.#closed = all
     for (const call of [...this.#byId.values()]) {
-      if (all || !CLEANUP_OPS.has(call.op)) this.#fail(call, closedError(call.executed))
+      if (all || !(CLEANUP_OPS.has(call.op) || call.isCleanup?.())) this.#fail(call, closedError(call.executed))
     }
   }
 

@@ -424,3 +424,22 @@ claim('a handover reports a lease that ended under its work, also while the clie
     }
   }
 })
+
+claim('lead() does not campaign until a handover has returned, however long its release takes', async (t, cluster) => {
+  for (const outageMs of [100, 2_500, 4_000, 20_000]) {
+    const client = cluster.client()
+    const leases = new Set<Lease>()
+    const leading = failure(
+      client.lead(`n${outageMs}`, { ttl: '1m' }, async (lease) => {
+        leases.add(lease)
+        await sleep(cluster.time, 50)
+        return 'again'
+      }),
+    )
+    await cluster.advance(2_000)
+    cluster.partition()
+    cluster.time.after(outageMs, () => cluster.heal())
+    await cluster.until([...leases][0]!.handover({ timeout: '1m' }).then(() => client.close({ release: true })))
+    t.same([leases.size, (await cluster.until(leading)).code], [1, 'CLOSED'], `an outage of ${outageMs} ms`)
+  }
+})

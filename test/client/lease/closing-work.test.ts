@@ -1,0 +1,124 @@
+/** While `close({ release: true })` waits for work, renewals and handovers behave as they do in an open client. */
+import type { Client, Lease } from '@leasehold/client'
+import type { TestCluster } from '@leasehold/client/testing'
+import { LIMITS } from '@leasehold/protocol'
+import { claim, failure } from '../support/assertions.js'
+
+const ORDERS = [['handover'], ['handover', 'close'], ['close', 'handover']]
+
+const sleep = ({ time }: TestCluster, ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
+
+/** Makes the calls in one synchronous step, and returns the handover. */
+function stop(client: Client, lease: Lease, order: readonly string[]): Promise<unknown> {
+  const calls = order.map((call) => (call === 'close' ? client.close({ release: true }) : lease.handover()))
+  return calls[order.indexOf('handover')]!
+}
+
+/** How long from now another client waits for the lease. */
+async function waitMs(cluster: TestCluster, name: string): Promise<number> {
+  const fromMs = cluster.time.nowMs
+  await cluster.until(cluster.client().acquire(name, { wait: '1m' }))
+  return cluster.time.nowMs - fromMs
+}
+
+claim('a handover renews until the work has stopped, however little validity is left', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  let count = 0
+  for (const order of ORDERS) {
+    for (const ttl of [200, 2_000, 60_000]) {
+      for (const leftMs of [2, ttl / 5, ttl * 0.9]) {
+        const client = cluster.client()
+        const lease = await cluster.until(
+          new Promise<Lease>((resolve) => {
+            const work = (held: Lease) => {
+              resolve(held)
+              return sleep(cluster, held.remainingMs() - leftMs + 1_900)
+            }
+            client.withLease(`n${count++}`, { ttl }, work).catch((error) => t.error(error))
+          }),
+        )
+        await cluster.advance(lease.remainingMs() - leftMs)
+        const handover = stop(client, lease, order)
+        const results = [await waitMs(cluster, lease.name), await cluster.until(handover)]
+        t.same(results, [1_900, true], `${order}, with ${leftMs} of ${ttl} ms left`)
+      }
+    }
+  }
+})
+
+claim('renewFor continues during close()', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const heldMs = async (name: string, start: (lease: Lease) => Promise<unknown>) => {
+    const client = cluster.client()
+    await start(await cluster.until(client.acquire(name, { ttl: 400 })))
+    void client.close({ release: true })
+    return waitMs(cluster, name)
+  }
+  const run = (lease: Lease) => void lease.run(() => sleep(cluster, 1_900), { renewFor: 60_000 })
+  const late = await heldMs('late', async (lease) => {
+    await cluster.advance(lease.remainingMs() - 2)
+    run(lease)
+  })
+  t.equal(late, 1_900, 'with its first renewal unsent')
+  const shared = await heldMs('shared', async (lease) => {
+    run(lease)
+    await lease.run(() => {}, { renewFor: 60_000 })
+  })
+  t.equal(shared, 1_900, 'after other work with renewFor has ended')
+})
+
+claim('renewFor sends nothing after its limit during close()', async (t, cluster) => {
+  const client = cluster.client()
+  const lease = await cluster.until(client.acquire('n', { ttl: 400 }))
+  const fromMs = cluster.time.nowMs
+  let lastSentMs = 0
+  cluster.network.latencyMs = (direction, bytes) => {
+    if (direction === 'up' && bytes !== null) lastSentMs = cluster.time.nowMs - fromMs
+    return 0
+  }
+  void lease.run(() => sleep(cluster, 1_900), { renewFor: 600 })
+  void client.close({ release: true })
+  await cluster.advance(1_800)
+  t.ok(lastSentMs > 500 && lastSentMs <= 600, `the last renewal was sent after ${lastSentMs} ms`)
+})
+
+claim('a handover reports whether the work stopped in time, whenever the release arrives', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  for (const [index, order] of ORDERS.entries()) {
+    for (const delay of ['work', 'stall', 'network']) {
+      const client = cluster.client()
+      const lease = await cluster.until(client.acquire(`${delay}${index}`, { ttl: 500 }))
+      const hold = lease.hold()
+      const handover = stop(client, lease, order)
+      await cluster.advance(100)
+      if (delay === 'work') cluster.time.skip(700)
+      if (delay === 'network') cluster.network.latencyMs = (direction) => (direction === 'up' ? 700 : 0)
+      hold[Symbol.dispose]()
+      if (delay === 'stall') cluster.time.skip(700)
+      t.equal(await cluster.until(handover), delay !== 'work', `${order}, delayed by the ${delay}`)
+      cluster.network.latencyMs = () => 0
+    }
+  }
+})
+
+claim('a revocation ends a handover at once', async (t, cluster) => {
+  for (const [index, order] of ORDERS.entries()) {
+    const client = cluster.client()
+    const lease = await cluster.until(client.acquire(`n${index}`))
+    using _hold = lease.hold()
+    const handover = stop(client, lease, order)
+    await cluster.until(cluster.client().revoke(lease.name))
+    t.equal(await cluster.until(handover, 10), false, String(order))
+  }
+})
+
+claim('a handover throws CLOSED once close() has given up, and the lease stays held', async (t, cluster) => {
+  for (const [index, order] of ORDERS.slice(1).entries()) {
+    const client = cluster.client()
+    const lease = await cluster.until(client.acquire(`n${index}`, { ttl: '1m' }))
+    using _hold = lease.hold()
+    t.equal((await cluster.until(failure(stop(client, lease, order)), 2_010)).code, 'CLOSED')
+    t.equal((await cluster.until(failure(lease.handover()), 10)).code, 'CLOSED', 'a later one does not wait')
+    t.equal((await cluster.until(failure(cluster.client().acquire(lease.name)))).code, 'LEASE_HELD')
+  }
+})
