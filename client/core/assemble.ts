@@ -170,7 +170,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     warn,
     onGrantWatched: (grant) => revocations.add(grant),
     onGrantEnded(grant) {
-      if (grant.info.worker === undefined && !grant.isShadow) stats.lease(grant, grant.lossReason!)
+      if (grant.info.worker === undefined && !grant.isStandIn) stats.lease(grant, grant.lossReason!)
       grants.remove(grant)
       revocations.remove(grant)
     },

@@ -66,18 +66,19 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
   wheel.clear(timeout)
 }
 
-/** Ends the grant locally at once, which signals its work. A shadow takes its place until that has stopped. Never rejects. */
+/** Ends the grant locally at once, which signals its work. A stand-in takes its place until that has stopped. Never rejects. */
 function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
   const { activeWork, grants } = core
   const { token, worker } = grant.info
   return new Promise((resolve) => {
     const done = (): void => resolve()
     grant.releasedByClose = grant.lossReason === null
-    const shadow = grant.releasedByClose && activeWork.tasksOf(token).size > 0 ? grants.addShadow(grant) : null
+    const standIn = grant.releasedByClose && activeWork.tasksOf(token).size > 0 ? grants.addStandIn(grant) : null
     const onEnd = (running: readonly unknown[]): void => {
       if (running.length > 0) done()
       else releaseGrant(core, grant, { timeoutMs: CLOSE_RELEASE_MS }, worker?.exit).then(done, done)
-      shadow?.lose('released')
+      // The check records an expiry that no timer has noticed, for `finish()` to report.
+      if (standIn !== null && standIn.remainingMs() > 0) standIn.lose('released')
     }
     activeWork.drain(token, { onEnd })
     grant.lose('released')

@@ -3,7 +3,7 @@
  *
  * Invariants: it sends nothing after the limit, not even a retry, so hung work loses the lease at most one TTL later.
  * It never releases the grant, and does not keep the process alive. Several on one grant share its renewals.
- * While the client closes, it renews only the grant's shadow.
+ * While the client closes, it renews only the grant's stand-in.
  */
 
 import { durationMs, type LossReason } from '@leasehold/protocol/core'
@@ -74,20 +74,20 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
 
   #check(): void {
     const { clocks, closing, timeline, wheel } = this.#deps
-    const grant = this.#grant.ending.shadow ?? this.#grant
+    const grant = this.#grant.ending.standIn ?? this.#grant
     const leftMs = grant.remainingMs()
     if (leftMs === 0) return
-    if (!grant.isShadow) grant.renewer = this
+    if (!grant.isStandIn) grant.renewer = this
     const { name, token } = grant.info
     let delayMs = timeline.leftMs(this.#from, this.#forMs)
     if (delayMs <= 0) {
       this.#renewal?.withdrawUnlessAwaited()
-      if (grant.isShadow) return
+      if (grant.isStandIn) return
       const detail = `lease ${name} is no longer renewed, and expires in ${leftMs} ms. ${this.#overran()}`
       this.#onLimit(new LeaseLostError(name, token, 'expired', 'no', detail))
       return
     }
-    if (grant.isShadow || !closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(grant, leftMs))
+    if (grant.isStandIn || !closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(grant, leftMs))
     wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
   }
 

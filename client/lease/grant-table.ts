@@ -29,14 +29,14 @@ export class GrantTable {
     this.onAdded?.(grant)
   }
 
-  /** Replaces a live grant with its shadow. See `Ending.shadow`. */
-  addShadow(grant: Grant): Grant {
-    const shadow = grant.clone()
-    shadow.connection = grant.connection
-    shadow.releasedByClose = true
-    grant.ending.shadow = shadow
-    this.#byToken.set(grant.info.token, shadow)
-    return shadow
+  /** Replaces a live grant with its stand-in. See `Ending.standIn`. */
+  addStandIn(grant: Grant): Grant {
+    const standIn = grant.clone()
+    standIn.connection = grant.connection
+    standIn.releasedByClose = true
+    grant.ending.standIn = standIn
+    this.#byToken.set(grant.info.token, standIn)
+    return standIn
   }
 
   get(token: number): Grant | undefined {

@@ -62,7 +62,7 @@ interface Ending {
    * `close()` ends a grant locally while the cluster still holds it for running work. This copy, which the application
    * never sees, is renewed, expires and is revoked in its place.
    */
-  shadow: Grant | null
+  standIn: Grant | null
 }
 
 export interface GrantInfo {
@@ -113,7 +113,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   /** Called once, when the renewal in flight ends in any way. */
   onRenewalEnded: (() => void) | null = null
   /** Shared with its clones, because a request by any of them ends all. */
-  ending: Ending = { transfer: null, released: false, shadow: null }
+  ending: Ending = { transfer: null, released: false, standIn: null }
   /** `close()` has ended it locally, and releases it once its work has stopped. */
   releasedByClose = false
   /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */
@@ -141,8 +141,8 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#mark = mark
   }
 
-  get isShadow(): boolean {
-    return this.ending.shadow === this
+  get isStandIn(): boolean {
+    return this.ending.standIn === this
   }
 
   /** The renewal in flight. */

@@ -50,7 +50,7 @@ export function drainForHandover(
   const listeners: (() => void)[] = []
   let ended = false
   const reason = to === null ? 'released' : 'transferred'
-  const current = (): Grant => grant.ending.shadow ?? grant
+  const current = (): Grant => grant.ending.standIn ?? grant
   const end = activeWork.drain(token, {
     // Work that blocked the event loop ends before the timer of an expiry can fire.
     beforeLeave: () => current().remainingMs(),
@@ -75,7 +75,7 @@ export function drainForHandover(
     end()
   })
   let renewal: BoundedRenewal | null = null
-  /** Runs again when the grant ends, because `close()` may have replaced it with a shadow. */
+  /** Runs again when the grant ends, because `close()` may have replaced it with a stand-in. */
   const watch = (): void => {
     const lost = current().lossSignal()
     if (lost.aborted) end()

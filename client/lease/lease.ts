@@ -316,7 +316,8 @@ export class Lease implements AsyncDisposable {
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
     const kept = this.#grant.remainingMs() > 0
-    const { lost } = this.#grant
+    const { standIn } = this.#grant.ending
+    const { lost } = standIn !== null && wasLost(standIn) ? standIn : this.#grant
     const byHolder = this.#givenUp
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
@@ -345,13 +346,26 @@ export class Lease implements AsyncDisposable {
 
   #transfer(to: string, options: RequestOptions): Promise<void> {
     const grant = this.#grant
-    const { shadow } = grant.ending
-    const kept = this.#beforeTransfer ?? (shadow ?? grant).clone()
+    const { standIn } = grant.ending
+    const kept = this.#beforeTransfer ?? (standIn ?? grant).clone()
     this.#beforeTransfer = kept
     this.#givenUp = true
+    let start = (): void => {}
+    // Recorded first, because a listener of the loss may release the lease or close the client.
+    const request = new Promise<void>((resolve) => {
+      start = () => resolve(this.#sendTransfer(to, kept, options))
+    })
+    grant.ending.transfer = this.#deps.grants.track('transfer', request)
     grant.lose('transferred')
+    standIn?.lose('transferred')
+    start()
+    return request
+  }
+
+  #sendTransfer(to: string, kept: Grant, options: RequestOptions): Promise<void> {
+    const grant = this.#grant
     const { name, token } = this
-    const request = sendRequest(this.#deps, options, {
+    return sendRequest(this.#deps, options, {
       operation: LEASE_OPS.transfer,
       args: { name, token, to },
       ok: () => {
@@ -370,9 +384,6 @@ export class Lease implements AsyncDisposable {
         throw grantError(name, code, fields)
       },
     })
-    grant.ending.transfer = this.#deps.grants.track('transfer', request)
-    shadow?.lose('transferred')
-    return request
   }
 
   /**
@@ -427,10 +438,10 @@ export class Lease implements AsyncDisposable {
   /** Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient. */
   async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<void> {
     const grant = this.#grant
-    const { shadow } = grant.ending
-    if (!drained && shadow !== null && wasLost(shadow)) {
+    const { standIn } = grant.ending
+    if (!drained && standIn !== null && wasLost(standIn)) {
       if (to === null) return
-      throw shadow.lost
+      throw standIn.lost
     }
     if (to === null) {
       // A release would hide from `finish()` that the lease was lost under running work.

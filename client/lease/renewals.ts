@@ -38,7 +38,7 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 
   override isCleanup(): boolean {
-    return this.#grant.isShadow
+    return this.#grant.isStandIn
   }
 
   /** Resolves once the grant is renewed. Waiting keeps the process alive. */

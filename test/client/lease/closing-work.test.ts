@@ -122,3 +122,27 @@ claim('a handover throws CLOSED once close() has given up, and the lease stays h
     t.equal((await cluster.until(failure(cluster.client().acquire(lease.name)))).code, 'LEASE_HELD')
   }
 })
+
+claim('withLease() reports why its lease was lost during close()', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  for (const reason of ['revoked', 'expired']) {
+    const client = cluster.client()
+    const done = failure(client.withLease(reason, { ttl: 500 }, () => sleep(cluster, 1_500)))
+    await cluster.advance(10)
+    void client.close({ release: true })
+    if (reason === 'revoked') await cluster.until(cluster.client().revoke(reason))
+    t.match(await cluster.until(done), { code: 'LEASE_LOST', reason })
+  }
+})
+
+claim(
+  'a close() from the loss listener of a failing transfer releases the lease after its work',
+  async (t, cluster) => {
+    const client = cluster.client()
+    const lease = await cluster.until(client.acquire('n'))
+    void lease.run(() => sleep(cluster, 1_500))
+    lease.lostSignal().addEventListener('abort', () => void client.close({ release: true }))
+    const transfer = failure(lease.transfer('nobody'))
+    t.same([await waitMs(cluster, 'n'), (await transfer).code], [1_500, 'NO_SUCH_WAITER'])
+  },
+)
