@@ -47,8 +47,8 @@ export const clientMutants: readonly Mutant[] = [
   {
     name: 'client: a transfer is sent while the lease is still held locally',
     violates: 'the holder gives up the lease before it sends a transfer',
-    find: "grant.lose('transferred')\nconst { name, token } = this",
-    replace: 'const { name, token } = this',
+    find: "grant.lose('transferred')\nstandIn?.lose('transferred')",
+    replace: "standIn?.lose('transferred')",
     tests: ['test/client/lease/lead.test.ts'],
   },
   {
