@@ -20,6 +20,15 @@ export function mayAnswerFrom(source: 'buckets' | 'state', replica: Replica, now
     : replica.leads && !replica.mayBeDeposed(nowMs) && !replica.awaitsFirstAllowance
 }
 
+/**
+ * This member may charge buckets for the requests that arrived before the returned time. A leader that pauses again during
+ * each read barrier never knows that it leads now, but it does learn that it led when the barrier began.
+ */
+export function bucketCutoffMs(replica: Replica, nowMs: number): number {
+  if (mayAnswerFrom('buckets', replica, nowMs)) return Number.POSITIVE_INFINITY
+  return replica.leads && !replica.awaitsFirstAllowance ? replica.confirmedAtMs(nowMs) : Number.NEGATIVE_INFINITY
+}
+
 /** Whether a rejection could be the result of outdated state. */
 export const mayBeOutdated = ({ code }: Rejection): boolean => code !== 'SHUTTING_DOWN' && code !== 'UPGRADE_PENDING'
 

@@ -305,6 +305,9 @@ export class ReplicaLifecycle implements Replica {
   mayBeDeposed(nowMs: number): boolean {
     return this.#pauseGuard.mayBeDeposed(nowMs)
   }
+  confirmedAtMs(nowMs: number): number {
+    return this.#pauseGuard.confirmedAtMs(nowMs)
+  }
   draw(reports: readonly UsageReport[], wants: readonly Want[]): number {
     if (this.#applier.format < QUOTA_FORMAT) throw new Error('cannot draw before every member supports quotas')
     return this.#applier.draws.draw(reports, wants)

@@ -146,9 +146,11 @@ export interface Replica {
   readonly isOnlyMember: boolean
   /**
    * This member led when its process was paused or a transfer began, and has not confirmed that it still does. Until then
-   * it must decide nothing from its memory alone.
+   * it may decide from its memory only the requests that arrived before `confirmedAtMs`.
    */
   mayBeDeposed(nowMs: number): boolean
+  /** A recent time after a pause at which this member is known to have led, or negative infinity. */
+  confirmedAtMs(nowMs: number): number
   /**
    * Requests quota tokens from the leader, and reports the use of earlier allotments. The draw is resent until it is
    * applied, executes once, and its result goes to `onDrawn`. Returns its sequence number. Throws if another draw is in

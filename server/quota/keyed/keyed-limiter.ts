@@ -11,7 +11,7 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
-import { mayAnswerFrom } from '../freshness.js'
+import { bucketCutoffMs, mayAnswerFrom } from '../freshness.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaCacheSizes } from '../memory.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
@@ -170,7 +170,7 @@ export class KeyedLimiter {
     const { pending } = this.#deps
     this.#adjustments.tick(nowMs)
     this.#requests.checkInFlight(pending, nowMs)
-    if (this.#decides(nowMs)) this.#serveAsLeader(nowMs)
+    if (this.#deps.replica.leads) this.#serveAsLeader(nowMs)
     else this.#requests.send(pending, nowMs)
   }
 
@@ -203,10 +203,11 @@ export class KeyedLimiter {
     return mayAnswerFrom('buckets', this.#deps.replica, nowMs)
   }
 
-  /** Serves the requests that were waiting for a leader when this member became it. */
+  /** Serves the requests that were waiting for this member to become the leader, or to confirm that it is. */
   #serveAsLeader(nowMs: number): void {
-    this.#requests.servePeeks(nowMs)
-    const seq = this.#requests.fetchAllLocally(this.#deps.pending, nowMs)
+    const cutoffMs = bucketCutoffMs(this.#deps.replica, nowMs)
+    this.#requests.servePeeks(cutoffMs, nowMs)
+    const seq = this.#requests.fetchAllLocally(this.#deps.pending, cutoffMs, nowMs)
     if (seq !== 0) this.#deps.onResults(seq)
   }
 

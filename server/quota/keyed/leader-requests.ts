@@ -7,7 +7,7 @@
 import { LIMITS, type PeerId, type QuotaView, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
-import { mayAnswerFrom } from '../freshness.js'
+import { bucketCutoffMs } from '../freshness.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { AWAITING, type PendingTokenRequests } from '../pending-requests.js'
 import { suspensionOf } from '../suspensions.js'
@@ -72,7 +72,7 @@ export class LeaderRequests {
   #inFlight: InFlightRequest | null = null
   readonly #lastResponses = new Map<PeerId, CachedResponse>()
   /** Each follower's latest request, if it arrived while this leader could not charge buckets. */
-  readonly #deferred = new Map<PeerId, KeyRequestMessage>()
+  readonly #deferred = new Map<PeerId, { readonly request: KeyRequestMessage; readonly arrivedMs: number }>()
   /** Peeks that have not been sent yet. */
   #peeks: Peek[] = []
 
@@ -105,11 +105,11 @@ export class LeaderRequests {
     account.applyResult(this.#take(quota.view, key, request, nowMs), 0, nowMs)
   }
 
-  /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
-  fetchAllLocally(pending: PendingTokenRequests, nowMs: number): number {
+  /** On the leader, fetches tokens for the unsent takes from before `cutoffMs`. Returns their sequence number, or 0. */
+  fetchAllLocally(pending: PendingTokenRequests, cutoffMs: number, nowMs: number): number {
     const seq = this.#seq + 1
     const demands = new Map<KeyAccount, KeyDemand>()
-    collectDemands(pending, seq, demands, () => true)
+    collectDemands(pending, seq, demands, () => true, cutoffMs)
     if (demands.size === 0) return 0
     this.#seq = seq
     for (const [account, { least, wanted }] of demands) {
@@ -120,9 +120,10 @@ export class LeaderRequests {
     return seq
   }
 
-  /** On the leader, answers the peeks that were waiting for one. */
-  servePeeks(nowMs: number): void {
-    for (const { item, version, done } of this.#peeks.splice(0))
+  /** On the leader, answers the peeks that arrived before `cutoffMs`. */
+  servePeeks(cutoffMs: number, nowMs: number): void {
+    const count = this.#peeks.findLastIndex(({ sinceMs }) => sinceMs < cutoffMs) + 1
+    for (const { item, version, done } of this.#peeks.splice(0, count))
       done(this.#serve({ ...peekRequest(item), version }, nowMs))
   }
 
@@ -175,7 +176,7 @@ export class LeaderRequests {
   }
 
   retryDeferred(nowMs: number): void {
-    for (const [from, request] of [...this.#deferred]) this.handleRequest(from, request, nowMs)
+    for (const [from, { request }] of [...this.#deferred]) this.handleRequest(from, request, nowMs)
   }
 
   /**
@@ -183,9 +184,11 @@ export class LeaderRequests {
    * of that follower would wait for longer than the middleware does.
    */
   handleRequest(from: PeerId, request: KeyRequestMessage, nowMs: number): void {
+    const earlier = this.#deferred.get(from)
+    const arrivedMs = earlier?.request.seq === request.seq ? earlier.arrivedMs : nowMs
     this.#deferred.delete(from)
-    if (!mayAnswerFrom('buckets', this.#replica, nowMs)) {
-      if (this.#replica.leads) this.#deferred.set(from, request)
+    if (arrivedMs >= bucketCutoffMs(this.#replica, nowMs)) {
+      if (this.#replica.leads) this.#deferred.set(from, { request, arrivedMs })
       return
     }
     const { seq, requests } = request
@@ -275,15 +278,17 @@ interface KeyDemand {
 
 const NO_DEMAND: KeyDemand = Object.freeze({ least: 0, wanted: 0 })
 
-/** Adds the unsent takes to `demands` in arrival order, and stops at the first one that does not fit. */
+/** Adds the unsent takes to `demands` in arrival order, and stops at the first one that does not fit or is too new. */
 function collectDemands(
   pending: PendingTokenRequests,
   seq: number,
   demands: Map<KeyAccount, KeyDemand>,
   fits: (account: KeyAccount) => boolean,
+  cutoffMs = Number.POSITIVE_INFINITY,
 ): void {
   for (const request of pending.all) {
     if (request.keySeq !== 0 || (request.awaiting & AWAITING.keys) === 0) continue
+    if (request.sinceMs >= cutoffMs) return
     const needs = request.needs.filter(({ account }) => account instanceof KeyAccount)
     if (!needs.every(({ account }) => fits(account as KeyAccount))) return
     for (const { account, tokens, least } of needs) {

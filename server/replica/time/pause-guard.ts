@@ -10,6 +10,15 @@ import { ELECTION_TIMEOUT_MS, LOG_LIMITS, type ReplicatedLog } from '../../log/i
  * can be a tick early. The last heartbeat may have been sent one tick before the last.
  */
 const PAUSE_MS = ELECTION_TIMEOUT_MS.min - 2 * LOG_LIMITS.tickMs
+/** How long a confirmation counts. A leader that is cut off goes on for as long, at the default election timeout. */
+const CONFIRMED_FOR_MS = LOG_LIMITS.electionMsMax
+
+/** The start of a read barrier. */
+interface Confirmation {
+  readonly atMs: number
+  readonly term: number
+  readonly transfers: number
+}
 
 export class PauseGuard {
   readonly #log: ReplicatedLog
@@ -18,6 +27,8 @@ export class PauseGuard {
   #barriers = 0
   /** The transfers that have ended, as of the last tick. */
   #transfers = 0
+  /** The latest barrier that succeeded. */
+  #confirmed: Confirmation | null = null
 
   constructor(log: ReplicatedLog, nowMs: number) {
     this.#log = log
@@ -29,6 +40,13 @@ export class PauseGuard {
     return this.#transfers !== this.#log.transfers || this.#barriers > 0 || this.#hasJustResumed(nowMs)
   }
 
+  /** See `Replica.confirmedAtMs`. */
+  confirmedAtMs(nowMs: number): number {
+    const [confirmed, log] = [this.#confirmed, this.#log]
+    const counts = log.leading && confirmed?.term === log.status.term && confirmed.transfers === log.transfers
+    return counts && nowMs - confirmed.atMs <= CONFIRMED_FOR_MS ? confirmed.atMs : Number.NEGATIVE_INFINITY
+  }
+
   tick(nowMs: number): void {
     const ended = this.#log.transferring ? this.#transfers : this.#log.transfers
     const hasAborted = ended !== this.#transfers && this.#log.leading
@@ -37,7 +55,11 @@ export class PauseGuard {
       this.#barriers++
       // If the barrier fails, there is no quorum, and the log's own timeouts end the leadership.
       const done = () => this.#barriers--
-      this.#log.readBarrier().then(done, done)
+      const confirmation = { atMs: nowMs, term: this.#log.status.term, transfers: ended }
+      this.#log.readBarrier().then(() => {
+        this.#confirmed = confirmation
+        done()
+      }, done)
     }
     this.#tickedMs = nowMs
   }

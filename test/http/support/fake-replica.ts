@@ -114,6 +114,9 @@ export class FakeReplica implements Replica {
 
   readonly isOnlyMember = false
   readonly awaitsFirstAllowance = false
+  confirmedAtMs(): number {
+    return Number.NEGATIVE_INFINITY
+  }
   mayBeDeposed(): boolean {
     return false
   }

@@ -70,6 +70,9 @@ class FakeReplica implements Peering, Drawing {
   get leads(): boolean {
     return this.#cluster.leader === this.peer
   }
+  confirmedAtMs(): number {
+    return Number.NEGATIVE_INFINITY
+  }
   mayBeDeposed(): boolean {
     return false
   }

@@ -1,5 +1,5 @@
-/** A leader that resumes from a pause decides no per-key take until it knows that it still leads. */
-import { OK } from '@leasehold/protocol'
+/** A leader that resumes from a pause decides no per-key take until it knows that it led when the take arrived. */
+import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { ELECTION_TIMEOUT_MS } from '#server/log/index.js'
 import { mayAnswerFrom } from '#server/quota/freshness.js'
 import t from '#tap'
@@ -13,8 +13,17 @@ const ENGINES = {
     new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3, electionTimeoutMs) }),
   etcd: (electionTimeoutMs = 300) => Object.assign(new ModelCluster(), { setup: { electionTimeoutMs } }),
 }
+const INSTANT_MS = 1
 const TWO_A_DAY = { bandwidths: [{ tokens: 2, perMs: 86_400_000 }] }
 const admitted = (callers: readonly Caller[]): number => callers.filter(({ result }) => result!.code === OK).length
+
+/** The member runs for only an instant between two pauses, which is too short for a round trip. */
+async function keepPausing(cluster: Cluster, member: Cluster['leader'], pauseMs: number, forMs: number): Promise<void> {
+  for (let atMs = 0; atMs < forMs; atMs += pauseMs) {
+    member.freeze(pauseMs)
+    await cluster.advance(pauseMs + INSTANT_MS)
+  }
+}
 
 for (const [engine, create] of Object.entries(ENGINES)) {
   for (const [kind, options] of Object.entries({ takes: {}, 'waiting takes': { waitMs: 1_000 } }))
@@ -82,6 +91,50 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     }
     t.ok(replaced > 0, `${replaced} leaders were replaced`)
     t.strictSame(unnoticed, [])
+  })
+
+  for (const pauseMs of [90, 120, 150])
+    t.test(`${engine}: a leader that keeps pausing for ${pauseMs} ms decides every kind of take`, async (t) => {
+      const cluster = create()
+      t.teardown(() => cluster.close())
+      const q = await Allowances.on(await cluster.start(3))
+      await q.set(TWO_A_DAY)
+      const { leader } = cluster
+      await keepPausing(cluster, leader, pauseMs, 500)
+      const callers = [q.leader, q.follower].flatMap((at) =>
+        [{}, { waitMs: 5_000 }, { mode: TAKE.peek }].map((options, kind) =>
+          [1, 2, 3].map(() => q.start(1, { at, key: `${at}/${kind}`, ...options })),
+        ),
+      )
+      await keepPausing(cluster, leader, pauseMs, 1_200)
+      const [takes, peeks] = [
+        [OK, OK, ERRORS.QUOTA_EXCEEDED.wire],
+        [OK, OK, OK],
+      ]
+      const codes = callers.map((three) => three.map(({ result }) => result?.code))
+      t.strictSame([cluster.leader.name, codes], [leader.name, [takes, takes, peeks, takes, takes, peeks]])
+    })
+
+  t.test(`${engine}: a leader that keeps pausing decides no take that arrives after its replacement`, async (t) => {
+    const cluster = create(ELECTION_TIMEOUT_MS.min)
+    t.teardown(() => cluster.close())
+    const q = await Allowances.on(await cluster.start(3))
+    await q.set(TWO_A_DAY)
+    const totals: number[] = []
+    for (let round = 0; round < 20; round++) {
+      const [old, at, follower] = [cluster.leader, q.leader, q.follower]
+      const options = { key: `k${round}`, waitMs: (round % 2) * 1_000 }
+      const takeThree = (at: number) => [1, 2, 3].map(() => q.start(1, { at, ...options }))
+      old.freeze(90)
+      await cluster.advance(110)
+      old.freeze(500)
+      await cluster.advance(450)
+      const callers = takeThree(follower)
+      old.clock.run(() => callers.push(...takeThree(at)))
+      await cluster.advance(3_000)
+      totals.push(admitted(callers))
+    }
+    t.strictSame(totals, Array(20).fill(2))
   })
 
   t.test(`${engine}: a leader that survives a pause admits takes again`, async (t) => {

@@ -5,7 +5,7 @@
 import { type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Clock, Random } from '../../../ports/index.js'
 import type { Replica } from '../../../replica/index.js'
-import { mayAnswerFrom } from '../../freshness.js'
+import { bucketCutoffMs } from '../../freshness.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import type { QuotaReplies } from '../../replies.js'
 import { suspensionOf } from '../../suspensions.js'
@@ -196,7 +196,7 @@ export class KeyWaiters {
       this.#heardMs = nowMs
       this.#onServe(nowMs)
       while (this.#unsent.size > 0) for (const row of this.#nextRows()) this.queues.submit(link, row, nowMs)
-      if (mayAnswerFrom('buckets', replica, nowMs)) this.queues.serve(nowMs)
+      this.queues.serve(bucketCutoffMs(replica, nowMs), nowMs)
       this.#followers.flush()
       this.#deliver(link.results.splice(0), nowMs)
     } else if (link !== null) {

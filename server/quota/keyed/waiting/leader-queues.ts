@@ -50,6 +50,8 @@ interface Waiter {
   readonly source: Source
   readonly request: WaitRequest
   readonly queue: Queue
+  /** When it reached this leader. */
+  readonly arrivedMs: number
   /** The plan in effect. */
   plan: string | undefined
   cancelTimer: (() => void) | null
@@ -167,7 +169,16 @@ export class LeaderQueues {
       return
     }
     const queue = this.#queues.get(idOf(quota, key)) ?? this.#open(quota, key)
-    const waiter: Waiter = { source, request, queue, plan: undefined, cancelTimer: null, waited: false, ended: false }
+    const waiter: Waiter = {
+      source,
+      request,
+      queue,
+      arrivedMs: nowMs,
+      plan: undefined,
+      cancelTimer: null,
+      waited: false,
+      ended: false,
+    }
     const { waiters } = queue
     let [low, high] = [0, waiters.length]
     while (low < high) {
@@ -208,10 +219,13 @@ export class LeaderQueues {
     }
   }
 
-  /** Serves the queues that are due, and leaves the results in the sources. */
-  serve(nowMs: number): void {
-    for (const queue of this.#due) this.#serve(queue, nowMs)
-    this.#due.clear()
+  /** Serves the queues that are due, and leaves the results in the sources. Waiters from `cutoffMs` on stay due. */
+  serve(cutoffMs: number, nowMs: number): void {
+    if (cutoffMs === Number.NEGATIVE_INFINITY) return
+    for (const queue of this.#due) {
+      this.#serve(queue, cutoffMs, nowMs)
+      if (queue.unchecked.length === 0) this.#due.delete(queue)
+    }
   }
 
   /** Forgets all waiters, without results. */
@@ -239,15 +253,19 @@ export class LeaderQueues {
     this.#deps.schedule()
   }
 
-  #serve(queue: Queue, nowMs: number): void {
+  #serve(queue: Queue, cutoffMs: number, nowMs: number): void {
     const { replica, clock } = this.#deps
     const { item } = queue
     const view = replica.state.quota(item.quota)
     const suspendedMs = suspensionOf(replica, [item], nowMs)?.retryAfterMs ?? 0
     const unchecked = this.#validate(queue, view, suspendedMs === 0 ? 0 : nowMs + suspendedMs)
     if (queue.place !== null && nowMs >= queue.place.untilMs) queue.place = null
-    const dueMs = suspendedMs > 0 || queue.size === 0 ? suspendedMs : this.#grant(queue, view!, nowMs)
-    for (const waiter of unchecked) if (!waiter.ended) this.#checkDeadline(waiter, view!, suspendedMs, dueMs, nowMs)
+    const dueMs = suspendedMs > 0 || queue.size === 0 ? suspendedMs : this.#grant(queue, view!, cutoffMs, nowMs)
+    for (const waiter of unchecked) {
+      if (waiter.ended) continue
+      if (waiter.arrivedMs >= cutoffMs) queue.unchecked.push(waiter)
+      else this.#checkDeadline(waiter, view!, suspendedMs, dueMs, nowMs)
+    }
     const { waiters, size, timer, place } = queue
     if (waiters.length > 2 * size) queue.waiters = waiters.filter(({ ended }) => !ended)
     else if (size > 0) {
@@ -312,8 +330,8 @@ export class LeaderQueues {
     return waiters
   }
 
-  /** Grants tokens in order. Returns the time until the next waiter is due, or 0 if it only waits for its source. */
-  #grant(queue: Queue, view: QuotaView, nowMs: number): number {
+  /** Grants tokens in order. Returns the time until the next waiter is due, or 0 if it does not wait for tokens. */
+  #grant(queue: Queue, view: QuotaView, cutoffMs: number, nowMs: number): number {
     const { buckets } = this.#deps
     const { key } = queue.item
     const place = queue.place?.active ? queue.place : null
@@ -328,6 +346,10 @@ export class LeaderQueues {
       if (waiter.ended) continue
       const { source, plan } = waiter
       const { least, wanted, sinceMs, untilMs } = waiter.request
+      if (waiter.arrivedMs >= cutoffMs) {
+        stalled += least
+        continue
+      }
       const yields = place !== null && sinceMs > place.sinceMs && (least <= place.room || holdsUp)
       const owed = stalled + (yields ? place.tokens : 0)
       const request = { least, wanted: source.ready ? wanted : 0, returned: 0, plan, owed }
