@@ -35,6 +35,8 @@ export class StallMeter {
   #timer: Timer | null = null
   /** When the timer should fire. */
   #dueMs = Number.POSITIVE_INFINITY
+  /** When one of its timers last ran. No stall spans that time. */
+  #ranMs = Number.NEGATIVE_INFINITY
   #stepMs = 0
   #stepUntilMs = 0
 
@@ -82,7 +84,8 @@ export class StallMeter {
   record(dueMs: number, nowMs: number): boolean {
     if (nowMs - dueMs < LATE_MS) return false
     const stalls = this.#stalls
-    let fromMs = dueMs
+    let fromMs = Math.max(dueMs, this.#ranMs)
+    if (nowMs - fromMs < LATE_MS) return true
     // Several timers see the same stall.
     while (stalls.length > 0 && stalls.at(-1)!.toMs > fromMs) fromMs = Math.min(fromMs, stalls.pop()!.fromMs)
     if (stalls.push({ fromMs, toMs: nowMs }) > STALLS_MAX) stalls.shift()
@@ -112,6 +115,7 @@ export class StallMeter {
       timer = clocks.after(waitMs, () => {
         const nowMs = clocks.monotonicMs()
         const lateMs = this.record(fromMs + waitMs, nowMs) ? nowMs - fromMs - waitMs : 0
+        this.#ranMs = nowMs
         const repeats = lateMs >= TIMEOUT_TICK.msMin && stallsLeft-- > 0
         if (repeats) endMs += nowMs - fromMs
         else if (lateMs < TIMEOUT_TICK.msMin) endMs += lateMs
@@ -137,6 +141,7 @@ export class StallMeter {
   readonly #tick = (): void => {
     const nowMs = this.#clocks.monotonicMs()
     const stalled = this.record(this.#dueMs, nowMs)
+    this.#ranMs = nowMs
     for (const [ttlMs, untilMs] of this.#untilMs) if (untilMs <= nowMs) this.#untilMs.delete(ttlMs)
     const tickMs = Math.min(...this.#untilMs.keys()) / TICKS_PER_TTL
     // Another stall may follow at once, and is then measured in full.

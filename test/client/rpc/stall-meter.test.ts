@@ -22,6 +22,20 @@ t.test('a stall that several timers see counts once, and the meter stops after t
   t.same([meter.stepMs, time.pending], [0, 0])
 })
 
+t.test('two stalls stay apart although a late timer reports the first after the meter has ticked', async (t) => {
+  const { time, process, meter } = setUp()
+  const mark = { monotonicMs: process.monotonicMs() }
+  meter.watch(4_096)
+  for (let step = 0; step < 3; step++) {
+    const dueMs = process.monotonicMs() + 100
+    await time.until(process.step(1_000))
+    // Other timers take a while.
+    await time.until(process.step(5))
+    meter.record(dueMs, process.monotonicMs())
+  }
+  t.strictSame([meter.since(mark).longestMs, meter.stepMs], [999, 999])
+})
+
 t.test('a timeout leaves out short stalls, and a limited number of long ones', async (t) => {
   for (const [steps, stepMs, expectedMs] of [
     [0, 0, 200],
