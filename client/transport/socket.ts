@@ -73,6 +73,7 @@ const SESSION_PATH = '/v1/session'
 
 interface RawSocket {
   readonly bytesRead: number
+  on(event: 'data' | 'end', listener: () => void): unknown
   ref?(): unknown
   unref?(): unknown
 }
@@ -115,6 +116,8 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
   let reason = 'closed'
   /** The member gave the reason, which a later socket error must not overwrite. */
   let reasonFromServer = false
+  let closesHere = false
+  let hasEnded = false
   const hold = (on: boolean) => {
     keepAlive = on
     if (on) raw?.ref?.()
@@ -135,7 +138,20 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     request.end()
   }
   const ws = new WebSocket(url, { ...socketOptions(url, addresses, tls, events.stallMs), finishRequest })
-  ws.on('open', () => events.opened())
+  const end = (code = 1006): void => {
+    if (hasEnded) return
+    hasEnded = true
+    events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`)
+  }
+  // ws reports the member's close, and its code, only after two more event-loop iterations, which a busy process cannot spare.
+  const endIfClosing = (): void => {
+    if (ws.readyState !== WebSocket.OPEN && !closesHere) end((ws as { _closeCode?: number })._closeCode)
+  }
+  ws.on('open', () => {
+    raw?.on('data', endIfClosing)
+    raw?.on('end', endIfClosing)
+    events.opened()
+  })
   ws.on('message', (data, isBinary) => {
     if (isBinary && data instanceof Uint8Array) return events.message(data)
     reason = 'the server sent text'
@@ -154,7 +170,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
       reasonFromServer = true
     })
   })
-  ws.on('close', (code) => events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`))
+  ws.on('close', end)
   return {
     send: (bytes) => {
       if (ws.readyState === WebSocket.OPEN) ws.send(bytes)
@@ -162,7 +178,10 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     ping: () => {
       if (ws.readyState === WebSocket.OPEN) ws.ping()
     },
-    close: () => ws.close(),
+    close: () => {
+      closesHere = true
+      ws.close()
+    },
     terminate: () => ws.terminate(),
     hold,
     receivedBytes: () => raw?.bytesRead ?? 0,

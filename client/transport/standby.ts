@@ -3,6 +3,8 @@
  * TCP, TLS, upgrade) takes such a process one blocking step, and in a rolling restart the next member may stop before
  * the dial is complete. With a standby socket, a failover needs only the hello.
  *
+ * A failed dial takes up to three steps too, in which its member may be back. So after a failure, dials overlap.
+ *
  * It also adopts the socket of a dial that has timed out, for a short time. If handshakes are slow at every member, that
  * socket opens before the next dial does.
  *
@@ -18,15 +20,19 @@ import type { Dial, Socket, SocketEvents } from './socket.js'
 
 /** With fewer endpoints, each gets several sockets: a DNS name or a load balancer may lead to several members. */
 const SOCKETS_MIN = 3
+/** The most dials of an endpoint that overlap those of its slots: one for each step of a dial. */
+const OVERLAPS_MAX = 4
 const OPEN_MS = 3_000
-/** How long an adopted socket is kept, whether or not it opens. */
-const ADOPTED_MS = 2_000
+/** How long an extra socket is kept, whether or not it opens. */
+const EXTRA_MS = 2_000
 
 /** The place of one socket, which is dialed again whenever it has ended or been taken. */
 interface Slot {
   readonly endpoint: Endpoint
   dialedMs: number
   spare: Spare | null
+  /** A socket has failed, and none has opened since. */
+  failed?: boolean
 }
 
 interface Spare {
@@ -43,8 +49,8 @@ export class StandbySockets {
   readonly #onOpen: () => void
   /** Empty unless sockets are being kept. */
   #slots: Slot[] = []
-  /** The slots of adopted sockets, which are never dialed again. */
-  readonly #adopted = new Set<Slot>()
+  /** The slots of adopted sockets and overlapping dials, which are never dialed again. */
+  readonly #extras = new Set<Slot>()
   #untilMs = 0
   /** The least time between two dials of a slot. */
   #redialMs = 0
@@ -73,10 +79,8 @@ export class StandbySockets {
 
   /** Adopts a socket that has not opened yet, and returns the receiver of its events. */
   adopt(endpoint: Endpoint, socket: Socket): SocketEvents {
-    const slot: Slot = { endpoint, dialedMs: Number.POSITIVE_INFINITY, spare: null }
-    this.#adopted.add(slot)
     socket.hold(false)
-    return this.#fill(slot, () => socket, ADOPTED_MS)
+    return this.#addExtra(endpoint, () => socket)
   }
 
   /**
@@ -85,7 +89,7 @@ export class StandbySockets {
    */
   take(except: Endpoint | null): { readonly endpoint: Endpoint; readonly dial: Dial } | null {
     let best: Slot | null = null
-    for (const slot of [...this.#slots, ...this.#adopted]) {
+    for (const slot of [...this.#slots, ...this.#extras]) {
       const { endpoint, spare } = slot
       if (!spare?.open || endpoint.wrongCluster || (endpoint === except && this.#endpoints.count > 1)) continue
       if (best === null || endpoint.failedMs < best.endpoint.failedMs) best = slot
@@ -94,7 +98,7 @@ export class StandbySockets {
     const spare = best.spare!
     spare.timeout.cancel()
     best.spare = null
-    this.#adopted.delete(best)
+    this.#extras.delete(best)
     this.#refill(best)
     const dial: Dial = (_url, events) => {
       spare.owner = events
@@ -107,7 +111,7 @@ export class StandbySockets {
   /** Closes the sockets that have not been taken. Safe to call twice. */
   close(): void {
     this.#timer?.cancel()
-    for (const slot of [...this.#slots.splice(0), ...this.#adopted]) this.#drop(slot)
+    for (const slot of [...this.#slots.splice(0), ...this.#extras]) this.#drop(slot)
   }
 
   readonly #tick = (): void => {
@@ -116,7 +120,10 @@ export class StandbySockets {
       this.close()
       return
     }
-    for (const slot of this.#slots) this.#refill(slot)
+    for (const slot of this.#slots) {
+      if (slot.failed && slot.spare !== null) this.#overlap(slot)
+      this.#refill(slot)
+    }
     this.#timer = clocks.after(this.#redialMs, this.#tick)
   }
 
@@ -124,20 +131,37 @@ export class StandbySockets {
     const nowMs = this.#environment.clocks.monotonicMs()
     if (slot.spare !== null || slot.endpoint.wrongCluster || nowMs - slot.dialedMs < this.#redialMs) return
     slot.dialedMs = nowMs
-    const dial = dialAllowingStalls(this.#environment)
-    this.#fill(slot, (events) => NO_CONTEXT.runInAsyncScope(() => dial(slot.endpoint.url, events)), OPEN_MS)
+    this.#fill(slot, (events) => this.#dial(slot.endpoint, events), OPEN_MS)
+  }
+
+  #overlap({ endpoint, dialedMs }: Slot): void {
+    if (this.#environment.clocks.monotonicMs() - dialedMs < this.#redialMs) return
+    const overlaps = [...this.#extras].filter((slot) => slot.endpoint === endpoint).length
+    if (overlaps < OVERLAPS_MAX) this.#addExtra(endpoint, (events) => this.#dial(endpoint, events))
+  }
+
+  #dial({ url }: Endpoint, events: SocketEvents): Socket {
+    return NO_CONTEXT.runInAsyncScope(() => dialAllowingStalls(this.#environment)(url, events))
+  }
+
+  #addExtra(endpoint: Endpoint, open: (events: SocketEvents) => Socket): SocketEvents {
+    const slot: Slot = { endpoint, dialedMs: Number.POSITIVE_INFINITY, spare: null }
+    this.#extras.add(slot)
+    return this.#fill(slot, open, EXTRA_MS)
   }
 
   #fill(slot: Slot, open: (events: SocketEvents) => Socket, timeoutMs: number): SocketEvents {
     const fail = (): void => {
       if (slot.spare !== spare) return
+      slot.failed = true
       this.#drop(slot)
       this.#refill(slot)
     }
     const events: SocketEvents = {
       opened: () => {
         if (slot.spare !== spare) return
-        if (!this.#adopted.has(slot)) spare.timeout.cancel()
+        if (!this.#extras.has(slot)) spare.timeout.cancel()
+        slot.failed = false
         spare.open = true
         this.#onOpen()
       },
@@ -163,7 +187,7 @@ export class StandbySockets {
   #drop(slot: Slot): void {
     const { spare } = slot
     slot.spare = null
-    this.#adopted.delete(slot)
+    this.#extras.delete(slot)
     spare?.timeout.cancel()
     spare?.socket.terminate()
   }

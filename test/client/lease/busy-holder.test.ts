@@ -13,6 +13,7 @@ interface Setup {
   readonly ttlMs: number
   readonly dns?: boolean
   readonly tls?: boolean
+  readonly proxied?: boolean
   /** One endpoint, which passes each connection to the next member that is up. */
   readonly balanced?: boolean
   readonly seed?: number
@@ -26,7 +27,7 @@ class World {
   readonly #starts = new Map<FakeMember, number>()
   #balanced = 0
 
-  constructor({ ttlMs, dns = true, tls = true, balanced = false, seed = 1 }: Setup) {
+  constructor({ ttlMs, dns = true, tls = true, proxied = false, balanced = false, seed = 1 }: Setup) {
     const { members, state } = this.cluster
     this.#ttlMs = ttlMs
     for (const member of members) {
@@ -46,7 +47,7 @@ class World {
       { endpoints: (balanced ? [FakeCluster.BALANCER] : members.map(({ url }) => url)).map(withScheme) },
       {
         clocks: this.process,
-        dial: this.process.dialer(find, { dns, tls }),
+        dial: this.process.dialer(find, { dns, tls, proxied }),
         randomBytes: (count) => random.bytes(count),
       },
     )
@@ -165,6 +166,48 @@ t.test('it survives a restart at any time after its steps begin', async (t) => {
     }
   }
   t.same(lost, [])
+})
+
+t.test('it survives a rolling restart that begins with its first step, if steps take 7% of the TTL', async (t) => {
+  const lost: string[] = []
+  for (const ttlMs of [1_000, 40_000, scaled(LIMITS.ttlMsMax, 600_000)]) {
+    const stepMs = 0.07 * ttlMs
+    for (let periodSteps = 0.7; periodSteps < 5; periodSteps += 0.4) {
+      for (const direction of [1, 2]) {
+        const world = new World({ ttlMs, proxied: true })
+        const { time, members } = world.cluster
+        const periodMs = periodSteps * stepMs
+        const error = await world.hold(async () => {
+          await new Promise<void>((resolve) => world.process.after(0.245 * ttlMs, resolve))
+          const first = members.indexOf(world.used)
+          for (const i of [0, 1, 2]) {
+            const member = members[(first + i * direction) % 3]!
+            time.after(stepMs / 2 + i * periodMs, () => world.restart(member, 0.98 * periodMs))
+          }
+          await world.work(25, stepMs)
+        })
+        if (error !== null) lost.push(`${ttlMs} ms, every ${periodSteps} steps, order ${direction}`)
+      }
+    }
+  }
+  t.strictSame(lost, [])
+})
+
+t.test('it dials a member in the first step after its return, although an earlier dial is still failing', async (t) => {
+  const reached: boolean[] = []
+  for (const backMs of [14_500, 15_500, 16_500]) {
+    const world = new World({ ttlMs: 10_000, dns: false, proxied: true })
+    const { time, members } = world.cluster
+    time.after(7_500, () => {
+      const other = members.find((member) => member !== world.used)!
+      world.restart(other, backMs - 7_500)
+      // The step in progress, TCP and TLS.
+      time.after(backMs - 7_500 + 3_000, () => reached.push(other.open.length > 0))
+    })
+    t.equal(await world.hold(() => world.work(50, 1_000)), null)
+    t.equal(members.flatMap(({ open }) => open).length, 4, 'the overlapping dials leave no socket behind')
+  }
+  t.strictSame(reached, [true, true, true])
 })
 
 for (const { tls, stepPercent } of [

@@ -66,10 +66,13 @@ export class BusyProcess implements Clocks {
     this.#dead = true
   }
 
-  /** Dials after a DNS lookup if `dns` is set, and by default with TLS 1.3. `find` returns what listens at an endpoint now. */
+  /**
+   * Dials after a DNS lookup if `dns` is set, and by default with TLS 1.3. `find` returns what listens at an endpoint now.
+   * With `proxied`, the TCP connection is accepted even if nothing does.
+   */
   dialer(
     find: (url: string) => Listener | null,
-    { dns, tls = true }: { readonly dns: boolean; readonly tls?: boolean },
+    { dns, tls = true, proxied = false }: { readonly dns: boolean; readonly tls?: boolean; readonly proxied?: boolean },
   ): Dial {
     return (url, events) => {
       this.dials++
@@ -92,9 +95,10 @@ export class BusyProcess implements Clocks {
           ended = true
           events.ended('connection refused or reset')
         }
-        whileUp(() => {
+        const accepted = proxied ? roundTrip : whileUp
+        accepted(() => {
           events.reached?.()
-          if (tls) whileUp(() => upgrade(listener!))
+          if (tls || listener === null) whileUp(() => upgrade(listener!))
           else upgrade(listener!)
         })
       }
