@@ -141,6 +141,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
   const end = (code = 1006): void => {
     if (hasEnded) return
     hasEnded = true
+    hold(false)
     events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`)
   }
   // ws reports the member's close, and its code, only after two more event-loop iterations, which a busy process cannot spare.

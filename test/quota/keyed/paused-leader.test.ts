@@ -2,6 +2,7 @@
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { ELECTION_TIMEOUT_MS } from '#server/log/index.js'
 import { mayAnswerFrom } from '#server/quota/freshness.js'
+import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import t from '#tap'
 import { Cluster } from '../../etcd/support/cluster.js'
 import { ModelCluster } from '../../etcd/support/model-cluster.js'
@@ -151,3 +152,28 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     t.strictSame([cluster.leader.name, admitted(callers)], [leader.name, 2])
   })
 }
+
+t.test('a take that becomes due during a second pause does not wait for the sweep of all queues', async (t) => {
+  const cluster = ENGINES.Raft()
+  t.teardown(() => cluster.close())
+  const q = await Allowances.on(await cluster.start(3))
+  await q.set({ bandwidths: [{ tokens: 1_000, perMs: 100_000 }] })
+  const [{ leader }, at] = [cluster, q.leader]
+  const emptyThenWait = (key: string, cost: number): Caller => {
+    q.start(1_000, { at, key })
+    return q.start(cost, { at, key, waitMs: 30_000 })
+  }
+  for (let i = 0; i < 4 * QUOTA_LIMITS.keyQueuesPerSweep; i++) emptyThenWait(`other/${i}`, 250)
+  const codes: (number | undefined)[] = []
+  for (let round = 0; round < 4; round++) {
+    await cluster.advance(730)
+    leader.freeze(100)
+    await cluster.advance(150)
+    const caller = emptyThenWait(`k${round}`, 1)
+    await cluster.advance(30)
+    leader.freeze(100)
+    await cluster.advance(120 + QUOTA_LIMITS.keyWaitTickMs)
+    codes.push(caller.result?.code)
+  }
+  t.strictSame(codes, [OK, OK, OK, OK])
+})

@@ -222,9 +222,10 @@ export class LeaderQueues {
   /** Serves the queues that are due, and leaves the results in the sources. Waiters from `cutoffMs` on stay due. */
   serve(cutoffMs: number, nowMs: number): void {
     if (cutoffMs === Number.NEGATIVE_INFINITY) return
+    const isTooNew = ({ ended, arrivedMs }: Waiter) => !ended && arrivedMs >= cutoffMs
     for (const queue of this.#due) {
       this.#serve(queue, cutoffMs, nowMs)
-      if (queue.unchecked.length === 0) this.#due.delete(queue)
+      if (cutoffMs > nowMs || !queue.waiters.some(isTooNew)) this.#due.delete(queue)
     }
   }
 
