@@ -63,7 +63,7 @@ export const clientMutants: readonly Mutant[] = [
     violates: 'hung work loses its lease by renewFor plus one TTL',
     find: 'if (delayMs <= 0) {\nthis.#renewal?.withdrawUnlessAwaited()',
     replace:
-      'if (delayMs <= 0) {\nwheel.set(this, clocks.monotonicMs() + ttlMs / 2)\nstartRenewal(this.#deps, grant, leftMs)',
+      'if (delayMs <= 0) {\nvoid this.#renewal\nwheel.set(this, clocks.monotonicMs() + grant.info.ttlMs / 2)\nstartRenewal(this.#deps, grant, leftMs)',
     tests: ['test/client/lease/renew-for.test.ts'],
   },
   {
@@ -77,7 +77,7 @@ export const clientMutants: readonly Mutant[] = [
     name: 'client: a fence hides shared grants from exclusive ones',
     violates: 'a fence rejects an exclusive token below that of any holder it has seen',
     find: 'if (anySlot !== null) await raise(store, anySlot, grant.token)',
-    replace: '',
+    replace: 'void anySlot',
     tests: ['test/client/fence.test.ts'],
   },
   {

@@ -162,7 +162,7 @@ export const quotaMutants: readonly Mutant[] = [
     name: 'quota: a take that waits for a key loses its age',
     violates: 'a new leader serves the takes that were waiting in their order of arrival',
     find: 'if (waiters[middle]!.request.sinceMs <= sinceMs) low = middle + 1',
-    replace: 'if (waiters[middle]!.request.sinceMs <= nowMs) low = middle + 1',
+    replace: 'if (waiters[middle]!.request.sinceMs <= Math.max(sinceMs, nowMs)) low = middle + 1',
     tests: ['test/quota/keyed/waiting.test.ts'],
   },
   {
