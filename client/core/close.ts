@@ -5,7 +5,8 @@
 
 import type { Grant } from '../lease/grant.js'
 import { releaseGrant } from '../lease/release.js'
-import { Timeout } from '../time/timer-wheel.js'
+import { abandonedMessage } from '../lease/with-lease.js'
+import { Alarm, Timeout } from '../time/timer-wheel.js'
 import type { Core } from './assemble.js'
 
 /** The longest that close() waits for the cluster. */
@@ -60,6 +61,7 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
     await cleanUp()
   }
   calls.close(true)
+  for (const token of activeWork.drainingTokens()) leaveToExpire(core, token)
   activeWork.abandon()
   streams?.lost()
   await Promise.race([connections.close(), expired.then(() => connections.drop())])
@@ -86,4 +88,16 @@ function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
     grant.renewer?.checkNow()
     activeWork.advance(token)
   })
+}
+
+/** The grant is about to end locally without a release, so its work must still learn of the expiry. */
+function leaveToExpire({ activeWork, clocks, grants, warn, wheel }: Core, token: number): void {
+  const grant = grants.get(token)
+  if (grant === undefined || grant.remainingMs() === 0) return
+  const { ending, info } = grant
+  ending.abandoned = grant.clone()
+  const expiry = new Alarm(() => {
+    if (ending.abandoned !== null && activeWork.tasksOf(token).size > 0) warn(abandonedMessage(info.name))
+  })
+  wheel.set(expiry, clocks.monotonicMs() + grant.remainingMs())
 }

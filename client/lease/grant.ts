@@ -63,6 +63,8 @@ interface Ending {
    * never sees, is renewed, expires and is revoked in its place.
    */
   standIn: Grant | null
+  /** Set once `close()` has left the grant to expire under running work. This copy only tells whether it is still valid. */
+  abandoned: Pick<Grant, 'usable'> | null
 }
 
 export interface GrantInfo {
@@ -113,7 +115,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   /** Called once, when the renewal in flight ends in any way. */
   onRenewalEnded: (() => void) | null = null
   /** Shared with its clones, because a request by any of them ends all. */
-  ending: Ending = { transfer: null, released: false, standIn: null }
+  ending: Ending = { transfer: null, released: false, standIn: null, abandoned: null }
   /** `close()` has ended it locally, and releases it once its work has stopped. */
   releasedByClose = false
   /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */

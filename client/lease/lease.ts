@@ -21,7 +21,7 @@ import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired, wasLost } from './with-lease.js'
+import { checkWork, lossAfterClose, runWork, throwIfLost, type WorkDeps, warnIfExpired, wasLost } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -303,6 +303,7 @@ export class Lease implements AsyncDisposable {
     const callOptions = this.#parseOptions('release', options)
     // The work of `runOnce()` releases its lease to let another caller try.
     this.#grant.keepUntilMs = null
+    this.#grant.ending.abandoned = null
     return (await this.#release(callOptions)) === null
   }
 
@@ -316,9 +317,9 @@ export class Lease implements AsyncDisposable {
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
     const kept = this.#grant.remainingMs() > 0
-    const { standIn } = this.#grant.ending
-    const { lost } = standIn !== null && wasLost(standIn) ? standIn : this.#grant
-    const byHolder = this.#givenUp
+    const lost = lossAfterClose(this.#grant) ?? this.#grant.lost
+    // A handover that the closed client could not complete gave nothing up.
+    const byHolder = this.#givenUp && this.#grant.ending.abandoned?.usable !== false
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
     if (byHolder || ended === null || (kept && ended === 'expired')) return

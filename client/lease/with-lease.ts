@@ -1,6 +1,6 @@
 /** Runs work under one or more leases: gives it an abort signal, renews for `renewFor`, and warns of an expiry. */
 
-import { invalidArgument } from '../errors.js'
+import { invalidArgument, LeaseLostError } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
 import type { ActiveWork, Task } from './active-work.js'
@@ -8,6 +8,7 @@ import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
 import type { Grant } from './grant.js'
 
 const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
+const ABANDONED = 'The client was closed first. Stop the work on its signal, or await it before close()'
 
 export interface WorkDeps extends BoundedRenewalDeps {
   readonly activeWork: ActiveWork
@@ -97,9 +98,19 @@ export async function afterDrains<T>(
 export const wasLost = ({ lossReason }: Grant): boolean =>
   lossReason !== null && lossReason !== 'released' && lossReason !== 'transferred'
 
+/** The loss of a grant that ended locally in `close()`, while the cluster still held it for running work. */
+export function lossAfterClose({ ending: { abandoned, standIn }, info }: Grant): LeaseLostError | null {
+  if (standIn !== null && wasLost(standIn)) return standIn.lost
+  if (abandoned === null || abandoned.usable) return null
+  return new LeaseLostError(info.name, info.token, 'expired', 'yes', abandonedMessage(info.name))
+}
+
 /** Throws LeaseLostError if a grant was lost. */
 export function throwIfLost(grants: readonly Grant[]): void {
-  for (const grant of grants) if (wasLost(grant)) throw grant.lost
+  for (const grant of grants) {
+    const lost = wasLost(grant) ? grant.lost : lossAfterClose(grant)
+    if (lost !== null) throw lost
+  }
 }
 
 /** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */
@@ -110,5 +121,10 @@ export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
   const help = stallHint ?? renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
   if (help === null) return
   grant.warned = true
-  warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)
+  warn(overlapMessage(grant.info.name, help))
 }
+
+export const abandonedMessage = (name: string): string => overlapMessage(name, ABANDONED)
+
+const overlapMessage = (name: string, help: string): string =>
+  `lease ${name} expired while its work was still running, so another holder may overlap. ${help}`

@@ -76,10 +76,11 @@ claim('renewFor sends nothing after its limit during close()', async (t, cluster
     if (direction === 'up' && bytes !== null) lastSentMs = cluster.time.nowMs - fromMs
     return 0
   }
-  void lease.run(() => sleep(cluster, 1_900), { renewFor: 600 })
+  const done = failure(lease.run(() => sleep(cluster, 1_900), { renewFor: 600 }))
   void client.close({ release: true })
   await cluster.advance(1_800)
   t.ok(lastSentMs > 500 && lastSentMs <= 600, `the last renewal was sent after ${lastSentMs} ms`)
+  t.match(await cluster.until(done), { code: 'LEASE_LOST', reason: 'expired' })
 })
 
 claim('a handover reports whether the work stopped in time, whenever the release arrives', async (t, cluster) => {
@@ -146,3 +147,72 @@ claim(
     t.same([await waitMs(cluster, 'n'), (await transfer).code], [1_500, 'NO_SUCH_WAITER'])
   },
 )
+
+type Work = (lease: Lease) => Promise<void>
+const RENEWED = { ttl: '10s', renewFor: '1m' } as const
+const FORMS: Record<string, (client: Client, name: string, work: Work) => Promise<unknown>> = {
+  withLease: (client, name, work) => client.withLease(name, RENEWED, work),
+  withLeases: (client, name, work) => client.withLeases([name], RENEWED, ({ leases }) => work(leases[0]!)),
+  run: async (client, name, work) => {
+    const lease = await client.acquire(name, { ttl: RENEWED.ttl })
+    await lease.run(() => work(lease), { renewFor: RENEWED.renewFor })
+  },
+}
+const STOPS: Record<string, (client: Client, lease: Lease) => Promise<unknown>[]> = {
+  close: (client) => [client.close({ release: true })],
+  'handover, close': (client, lease) => [lease.handover(), client.close({ release: true })],
+  'handover to b, close': (client, lease) => [lease.handover({ to: 'b' }), client.close({ release: true })],
+  'handover, close without release': (client, lease) => [lease.handover(), client.close()],
+  'close, handover': (client, lease) => [client.close({ release: true }), lease.handover()],
+  'handover once closed': (client, lease) => [client.close({ release: true }).then(() => lease.handover())],
+}
+
+/** Stops work of `workMs` as it begins. Returns `resolved`, or the error's code and reason. */
+async function outcomeOf(cluster: TestCluster, form: string, stopName: string, workMs: number): Promise<string> {
+  const client = cluster.client()
+  const done = FORMS[form]!(client, `n${cluster.time.nowMs}`, (lease) => {
+    cluster.time.after(1, () => void Promise.allSettled(STOPS[stopName]!(client, lease)))
+    return sleep(cluster, workMs)
+  })
+  const outcome = await cluster.until(
+    done.then(
+      () => 'resolved',
+      ({ code, reason }) => `${code} ${reason}`,
+    ),
+  )
+  await cluster.advance(20_000)
+  return outcome
+}
+
+claim('work learns whether a lease that close() left to expire outlasted it', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  for (const form of Object.keys(FORMS)) {
+    for (const stopName of Object.keys(STOPS)) {
+      const label = `${form}: ${stopName}`
+      const inTime = stopName === 'close' && form !== 'run' ? 'LEASE_LOST released' : 'resolved'
+      for (const workMs of [2_100, 9_500]) t.equal(await outcomeOf(cluster, form, stopName, workMs), inTime, label)
+      t.equal(await outcomeOf(cluster, form, stopName, 12_100), 'LEASE_LOST expired', label)
+    }
+  }
+})
+
+claim('run() with renewFor reports a revocation during close()', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const client = cluster.client()
+  const done = failure(FORMS.run!(client, 'n', () => sleep(cluster, 1_500)))
+  await cluster.advance(10)
+  void client.close({ release: true })
+  await cluster.until(cluster.client().revoke('n'))
+  t.match(await cluster.until(done), { code: 'LEASE_LOST', reason: 'revoked' })
+})
+
+claim('work that has called release() in a closed client may outlast the lease', async (t, cluster) => {
+  const client = cluster.client()
+  const done = client.withLease('n', RENEWED, async (lease) => {
+    await client.close({ release: true })
+    const { code } = await failure(lease.release())
+    await sleep(cluster, 20_000)
+    return code
+  })
+  t.equal(await cluster.until(done), 'CLOSED')
+})

@@ -256,3 +256,29 @@ t.test('invalid arguments are rejected before anything is sent', async (t) => {
   const lease = await scripted().acquire()
   await rejects(lease.run(options as never, hang as never), /the first argument of run\(\)/)
 })
+
+t.test('a lease that close() left to expire causes one warning, if its work is still running then', async (t) => {
+  for (const form of ['withLease', 'lead'] as const) {
+    for (const stop of ['close', 'handover and close', 'handover and plain close']) {
+      for (const workMs of [9_500, 20_000]) {
+        const { world, time, client } = scripted()
+        const work = async (lease: Lease) => {
+          time.after(1, () => {
+            if (stop !== 'close') lease.handover().catch(() => {})
+            void client.close({ release: stop !== 'handover and plain close' })
+          })
+          await sleep(time, workMs)
+          return 'again' as const
+        }
+        const done = Promise.allSettled([client[form]('n', { ttl: '10s' }, work)])
+        const label = `${form}, ${stop}, ${workMs} ms`
+        await time.advance(9_600)
+        t.same(world.warnings, [], label)
+        await time.advance(3_000)
+        const expected = workMs === 9_500 ? /^$/ : /^lease n expired while its work .* before close\(\)$/
+        t.match(world.warnings.join('\n'), expected, label)
+        await time.until(done)
+      }
+    }
+  }
+})
