@@ -3,10 +3,10 @@
  * also if its grant arrives while the client is closing.
  */
 
+import { leaveToExpire, warnIfExpiredAfterClose } from '../lease/after-close.js'
 import type { Grant } from '../lease/grant.js'
 import { releaseGrant } from '../lease/release.js'
-import { abandonedMessage } from '../lease/with-lease.js'
-import { Alarm, Timeout } from '../time/timer-wheel.js'
+import { Timeout } from '../time/timer-wheel.js'
 import type { Core } from './assemble.js'
 
 /** The longest that close() waits for the cluster. */
@@ -61,7 +61,7 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
     await cleanUp()
   }
   calls.close(true)
-  for (const token of activeWork.drainingTokens()) leaveToExpire(core, token)
+  for (const token of activeWork.drainingTokens()) leaveToExpire(core, grants.get(token))
   activeWork.abandon()
   streams?.lost()
   await Promise.race([connections.close(), expired.then(() => connections.drop())])
@@ -81,6 +81,7 @@ function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
       else releaseGrant(core, grant, { timeoutMs: CLOSE_RELEASE_MS }, worker?.exit).then(done, done)
       // The check records an expiry that no timer has noticed, for `finish()` to report.
       if (standIn !== null && standIn.remainingMs() > 0) standIn.lose('released')
+      if (running.length > 0) warnIfExpiredAfterClose(core, grant)
     }
     activeWork.drain(token, { onEnd })
     grant.lose('released')
@@ -88,16 +89,4 @@ function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
     grant.renewer?.checkNow()
     activeWork.advance(token)
   })
-}
-
-/** The grant is about to end locally without a release, so its work must still learn of the expiry. */
-function leaveToExpire({ activeWork, clocks, grants, warn, wheel }: Core, token: number): void {
-  const grant = grants.get(token)
-  if (grant === undefined || grant.remainingMs() === 0) return
-  const { ending, info } = grant
-  ending.abandoned = grant.clone()
-  const expiry = new Alarm(() => {
-    if (ending.abandoned !== null && activeWork.tasksOf(token).size > 0) warn(abandonedMessage(info.name))
-  })
-  wheel.set(expiry, clocks.monotonicMs() + grant.remainingMs())
 }

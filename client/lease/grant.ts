@@ -52,7 +52,7 @@ export interface PendingRelease {
   wait(options: RequestOptions): Promise<LossReason | null>
 }
 
-/** What the holder has done to end a grant. */
+/** How a grant ends. */
 interface Ending {
   /** Resolves when the latest transfer has ended in any way. */
   transfer: Promise<void> | null
@@ -65,6 +65,9 @@ interface Ending {
   standIn: Grant | null
   /** Set once `close()` has left the grant to expire under running work. This copy only tells whether it is still valid. */
   abandoned: Pick<Grant, 'usable'> | null
+  /** The client releases the grant by itself, after the work of `withLease()`, `lead()` or a partition. */
+  followsMainWork: boolean
+  warnedAfterClose: boolean
 }
 
 export interface GrantInfo {
@@ -86,6 +89,10 @@ export interface GrantInfo {
 
 /** The fields that identify a worker's grant in a request. */
 export const workerArgs = ({ token, worker }: GrantInfo) => ({ name: worker!.pool, worker: worker!.id, token })
+
+/** Whether the grant has ended, other than by its holder's own release or transfer. */
+export const wasLost = ({ lossReason }: Grant): boolean =>
+  lossReason !== null && lossReason !== 'released' && lossReason !== 'transferred'
 
 /** Once it has had a loss signal or listener, a grant is in the timer wheel, due at its local expiry. */
 export class Grant extends WheelEntry implements TimeJumpListener {
@@ -115,7 +122,14 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   /** Called once, when the renewal in flight ends in any way. */
   onRenewalEnded: (() => void) | null = null
   /** Shared with its clones, because a request by any of them ends all. */
-  ending: Ending = { transfer: null, released: false, standIn: null, abandoned: null }
+  ending: Ending = {
+    transfer: null,
+    released: false,
+    standIn: null,
+    abandoned: null,
+    followsMainWork: false,
+    warnedAfterClose: false,
+  }
   /** `close()` has ended it locally, and releases it once its work has stopped. */
   releasedByClose = false
   /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */

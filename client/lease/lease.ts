@@ -13,15 +13,16 @@ import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
+import { forgetExpiry, lossAfterClose, warnIfExpiredAfterClose } from './after-close.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
-import type { Grant } from './grant.js'
+import { type Grant, wasLost } from './grant.js'
 import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { checkWork, lossAfterClose, runWork, throwIfLost, type WorkDeps, warnIfExpired, wasLost } from './with-lease.js'
+import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -287,6 +288,7 @@ export class Lease implements AsyncDisposable {
       return await work(this.lostSignal())
     } finally {
       grant.remainingMs()
+      warnIfExpiredAfterClose(this.#deps, grant)
       unsubscribe()
       this.#deps.activeWork.leave(this.token, task)
     }
@@ -303,7 +305,7 @@ export class Lease implements AsyncDisposable {
     const callOptions = this.#parseOptions('release', options)
     // The work of `runOnce()` releases its lease to let another caller try.
     this.#grant.keepUntilMs = null
-    this.#grant.ending.abandoned = null
+    forgetExpiry(this.#deps, this.#grant)
     return (await this.#release(callOptions)) === null
   }
 
@@ -320,6 +322,7 @@ export class Lease implements AsyncDisposable {
     const lost = lossAfterClose(this.#grant) ?? this.#grant.lost
     // A handover that the closed client could not complete gave nothing up.
     const byHolder = this.#givenUp && this.#grant.ending.abandoned?.usable !== false
+    forgetExpiry(this.#deps, this.#grant)
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
     if (byHolder || ended === null || (kept && ended === 'expired')) return
@@ -457,6 +460,7 @@ export class Lease implements AsyncDisposable {
 
   /** Releases the lease. Waits at most 2 s and never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
+    forgetExpiry(this.#deps, this.#grant)
     await this.#release({ timeoutMs: DISPOSE_MS }).catch(() => {})
   }
 

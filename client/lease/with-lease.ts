@@ -1,14 +1,14 @@
 /** Runs work under one or more leases: gives it an abort signal, renews for `renewFor`, and warns of an expiry. */
 
-import { invalidArgument, LeaseLostError } from '../errors.js'
+import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
 import type { ActiveWork, Task } from './active-work.js'
+import { lossAfterClose, warnIfExpiredAfterClose } from './after-close.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
-import type { Grant } from './grant.js'
+import { type Grant, wasLost } from './grant.js'
 
 const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
-const ABANDONED = 'The client was closed first. Stop the work on its signal, or await it before close()'
 
 export interface WorkDeps extends BoundedRenewalDeps {
   readonly activeWork: ActiveWork
@@ -55,6 +55,7 @@ export async function runWork<T>(
     if (grant.addLossListener(ended)) cleanups.push(() => grant.removeLossListener(ended))
     else lose(grant.lost)
     deps.activeWork.enter(grant.info.token, task)
+    if (main !== undefined) grant.ending.followsMainWork = true
     if (renewForMs === null) continue
     const renewal = new BoundedRenewal(deps, grant, renewForMs, lose)
     cleanups.push(() => renewal.stop())
@@ -68,7 +69,10 @@ export async function runWork<T>(
     throw error instanceof Error && error.name === 'AbortError' && losses.includes(error.cause) ? error.cause : error
   } finally {
     // Work that blocked the event loop ends before the timer of an expiry can fire.
-    for (const grant of grants) grant.remainingMs()
+    for (const grant of grants) {
+      grant.remainingMs()
+      warnIfExpiredAfterClose(deps, grant)
+    }
     for (const cleanup of cleanups) cleanup()
     for (const grant of grants) deps.activeWork.leave(grant.info.token, task)
   }
@@ -94,17 +98,6 @@ export async function afterDrains<T>(
   return await next()
 }
 
-/** Whether the grant has ended, other than by its holder's own release or transfer. */
-export const wasLost = ({ lossReason }: Grant): boolean =>
-  lossReason !== null && lossReason !== 'released' && lossReason !== 'transferred'
-
-/** The loss of a grant that ended locally in `close()`, while the cluster still held it for running work. */
-export function lossAfterClose({ ending: { abandoned, standIn }, info }: Grant): LeaseLostError | null {
-  if (standIn !== null && wasLost(standIn)) return standIn.lost
-  if (abandoned === null || abandoned.usable) return null
-  return new LeaseLostError(info.name, info.token, 'expired', 'yes', abandonedMessage(info.name))
-}
-
 /** Throws LeaseLostError if a grant was lost. */
 export function throwIfLost(grants: readonly Grant[]): void {
   for (const grant of grants) {
@@ -121,10 +114,5 @@ export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
   const help = stallHint ?? renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
   if (help === null) return
   grant.warned = true
-  warn(overlapMessage(grant.info.name, help))
+  warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)
 }
-
-export const abandonedMessage = (name: string): string => overlapMessage(name, ABANDONED)
-
-const overlapMessage = (name: string, help: string): string =>
-  `lease ${name} expired while its work was still running, so another holder may overlap. ${help}`

@@ -206,13 +206,40 @@ claim('run() with renewFor reports a revocation during close()', async (t, clust
   t.match(await cluster.until(done), { code: 'LEASE_LOST', reason: 'revoked' })
 })
 
-claim('work that has called release() in a closed client may outlast the lease', async (t, cluster) => {
+claim('work may outlast a lease that it gave up in a closed client, unless that was too late', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const method of ['release', 'finish', Symbol.asyncDispose] as const) {
+      for (const [delayMs, expected] of [
+        [1_000, 'resolved'],
+        [11_000, 'expired'],
+      ] as const) {
+        const client = cluster.client()
+        const done = start(client, `n${cluster.time.nowMs}`, async (lease) => {
+          await client.close({ release: true })
+          await sleep(cluster, delayMs)
+          await Promise.allSettled([lease[method]()])
+          await sleep(cluster, 11_000)
+        })
+        const outcome = await cluster.until(
+          done.then(
+            () => 'resolved',
+            ({ reason }) => reason,
+          ),
+        )
+        t.equal(outcome, expected, `${form}: ${String(method)}`)
+      }
+    }
+  }
+})
+
+claim('the end of withLease() does not hide an expiry after close() from other work', async (t, cluster) => {
   const client = cluster.client()
+  let other: Promise<unknown> = Promise.resolve()
   const done = client.withLease('n', RENEWED, async (lease) => {
+    other = lease.run(() => sleep(cluster, 20_000), { renewFor: '1m' })
     await client.close({ release: true })
-    const { code } = await failure(lease.release())
-    await sleep(cluster, 20_000)
-    return code
   })
-  t.equal(await cluster.until(done), 'CLOSED')
+  await cluster.until(failure(done))
+  t.match(await cluster.until(failure(other)), { reason: 'expired', message: /expired after close\(\)/ })
 })

@@ -15,6 +15,7 @@ async function untilAborted(signal: AbortSignal): Promise<never> {
   await once(new EventTarget(), 'never', { signal })
   return hang()
 }
+const EXPIRED_AFTER_CLOSE = /^lease n expired after close\(\).*$/
 const OVERRAN = /The work took longer than renewFor \(\d+ ms\)/
 
 claim('work keeps its lease for many TTLs, and releases it at the end', async (t, cluster) => {
@@ -275,10 +276,33 @@ t.test('a lease that close() left to expire causes one warning, if its work is s
         await time.advance(9_600)
         t.same(world.warnings, [], label)
         await time.advance(3_000)
-        const expected = workMs === 9_500 ? /^$/ : /^lease n expired while its work .* before close\(\)$/
+        const expected = workMs === 9_500 ? /^$/ : EXPIRED_AFTER_CLOSE
         t.match(world.warnings.join('\n'), expected, label)
         await time.until(done)
       }
+    }
+  }
+})
+
+t.test('an expiry during close(), or under work that blocks after it, causes one warning', async (t) => {
+  const cases = [
+    { ttl: 1_000, sleepMs: 1_500, blockMs: 0 },
+    { ttl: 1_000, sleepMs: 60_000, blockMs: 0 },
+    { ttl: 10_000, sleepMs: 3_000, blockMs: 10_000 },
+  ]
+  for (const { ttl, sleepMs, blockMs } of cases) {
+    for (const form of ['lead', 'run']) {
+      const { world, time, client } = scripted()
+      const work = async () => {
+        void client.close({ release: true })
+        await sleep(time, sleepMs)
+        time.skip(blockMs)
+        return 'again' as const
+      }
+      if (form === 'lead') void failure(client.lead('n', { ttl }, work))
+      else void client.acquire('n', { ttl }).then((lease) => lease.run(work))
+      await time.advance(20_000)
+      t.match(world.warnings.join('\n'), EXPIRED_AFTER_CLOSE, `${form}, ${sleepMs} ms`)
     }
   }
 })
