@@ -22,7 +22,7 @@ import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
+import { checkWork, detectLoss, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -314,18 +314,19 @@ export class Lease implements AsyncDisposable {
    * the cluster does not reply, the local clock decides.
    *
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease had already ended, so that another holder may have
-   * overlapped with the work.
+   * overlapped with the work. The holder's own release or transfer is no loss, and does not hide an earlier one.
    */
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
     const kept = this.#grant.remainingMs() > 0
-    const lost = lossAfterClose(this.#grant) ?? this.#grant.lost
-    // A handover that the closed client could not complete gave nothing up.
-    const byHolder = this.#givenUp && this.#grant.ending.abandoned?.usable !== false
+    const givenUpInTime = this.#givenUp && detectLoss(this.#grant) === null
+    const lost = givenUpInTime ? null : (lossAfterClose(this.#grant) ?? this.#grant.lost)
     forgetExpiry(this.#deps, this.#grant)
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
-    if (byHolder || ended === null || (kept && ended === 'expired')) return
+    if (ended === null || (kept && ended === 'expired')) return
+    // The holder may learn of a revocation only from the reply to its release.
+    if (givenUpInTime && ended !== 'revoked') return
     throw lost ?? new LeaseLostError(this.name, this.token, ended)
   }
 
@@ -448,7 +449,7 @@ export class Lease implements AsyncDisposable {
       throw standIn.lost
     }
     if (to === null) {
-      // A release would hide from `finish()` that the lease was lost under running work.
+      // The handover reports such a loss at once. In an outage, a release would delay that and then fail.
       const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
       if (!lostUnderWork) await this.#release(callOptions)
       return
@@ -529,6 +530,8 @@ export class Lease implements AsyncDisposable {
   /** Ends the grant locally, then releases it. Resolves with null, or with the reason why it had already ended. */
   async #release(options: RequestOptions): Promise<LossReason | null> {
     const grant = this.#grant
+    // The first reason is kept, so an expiry must be recorded before the release is.
+    detectLoss(grant)
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason
     this.#deps.grants.markReleased(grant)

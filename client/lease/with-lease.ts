@@ -1,6 +1,6 @@
 /** Runs work under one or more leases: gives it an abort signal, renews for `renewFor`, and warns of an expiry. */
 
-import { invalidArgument } from '../errors.js'
+import { invalidArgument, type LeaseLostError } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
 import type { ActiveWork, Task } from './active-work.js'
@@ -98,10 +98,20 @@ export async function afterDrains<T>(
   return await next()
 }
 
+/** The error if the grant was lost before its holder gave it up. */
+const lossOf = (grant: Grant): LeaseLostError | null => (wasLost(grant) ? grant.lost : lossAfterClose(grant))
+
+/** Like `lossOf`, but first records an expiry that no timer has noticed. */
+export function detectLoss(grant: Grant): LeaseLostError | null {
+  grant.remainingMs()
+  grant.ending.standIn?.remainingMs()
+  return lossOf(grant)
+}
+
 /** Throws LeaseLostError if a grant was lost. */
 export function throwIfLost(grants: readonly Grant[]): void {
   for (const grant of grants) {
-    const lost = wasLost(grant) ? grant.lost : lossAfterClose(grant)
+    const lost = lossOf(grant)
     if (lost !== null) throw lost
   }
 }

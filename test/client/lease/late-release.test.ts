@@ -1,0 +1,129 @@
+/** Work that gives up its lease still learns of an earlier loss, and of no later one. */
+import type { Client, Lease } from '@leasehold/client'
+import type { TestCluster } from '@leasehold/client/testing'
+import { LIMITS, OP } from '@leasehold/protocol'
+import t from '#tap'
+import { claim, failure } from '../support/assertions.js'
+import { error, FakeWorld } from '../support/fake.js'
+
+type Work = (lease: Lease) => Promise<void>
+type Form = (client: Client, name: string, ttl: number, work: Work) => Promise<unknown>
+
+const METHODS = ['release', 'finish', 'handover', Symbol.asyncDispose] as const
+const RELEASING_FORMS: Record<string, Form> = {
+  withLease: (client, name, ttl, work) => client.withLease(name, { ttl }, work),
+  withLeases: (client, name, ttl, work) => client.withLeases([name], { ttl }, ({ leases }) => work(leases[0]!)),
+  runOnce: (client, name, ttl, work) => client.runOnce(name, { ttl, atLeast: 0 }, work),
+  lead: (client, name, ttl, work) => {
+    const onError = (error: unknown): never => {
+      throw error
+    }
+    return client.lead(name, { ttl, onError }, async (lease) => {
+      await work(lease)
+      return 'stop'
+    })
+  },
+}
+const FORMS: Record<string, Form> = {
+  ...RELEASING_FORMS,
+  run: async (client, name, ttl, work) => {
+    const lease = await client.acquire(name, { ttl })
+    await lease.run(() => work(lease), { renewFor: '1d' })
+  },
+}
+
+const sleep = ({ time }: TestCluster | FakeWorld, ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
+const outcomeOf = (result: Promise<unknown>): Promise<string> =>
+  result.then(
+    () => 'resolved',
+    ({ code, reason }) => `${code} ${reason}`,
+  )
+
+/** Returns the call's result, or its error. */
+async function giveUp(lease: Lease, method: (typeof METHODS)[number]): Promise<unknown> {
+  try {
+    return await lease[method]()
+  } catch (error) {
+    return error
+  }
+}
+
+/** A member that finds the lease expired when its release arrives, or that never replies to the release. */
+function lateWorld(replies: boolean): FakeWorld {
+  const world = new FakeWorld()
+  const reply = replies ? error('LEASE_LOST', 1, 'expired') : null
+  world.answer = (request) => (request.op === OP.release ? reply : world.obliging(request))
+  return world
+}
+
+const overlapWarnings = ({ warnings }: FakeWorld): string[] => warnings.filter((text) => text.includes('may overlap'))
+
+const CASES = Object.entries(FORMS).flatMap(([form, start]) =>
+  METHODS.flatMap((method) =>
+    [100, 60_000].flatMap((ttl) =>
+      [true, false].map((replies) => {
+        const label = `${form}, ${String(method)}, ttl ${ttl}, replies: ${replies}`
+        return { form, start, method, ttl, replies, label } as const
+      }),
+    ),
+  ),
+)
+
+for (const timersRun of [false, true]) {
+  t.test(`giving up a lease does not hide an expiry that ${timersRun ? 'a' : 'no'} timer has noticed`, async (t) => {
+    for (const { start, method, ttl, replies, label } of CASES) {
+      const world = lateWorld(replies)
+      const done = start(world.client(), 'n', ttl, async (lease) => {
+        world.time.skip(ttl)
+        if (timersRun) await sleep(world, 20)
+        const result = await giveUp(lease, method)
+        if ((method === 'release' && replies) || method === 'handover') t.equal(result, false, label)
+      })
+      t.equal(await world.time.until(outcomeOf(done)), 'LEASE_LOST expired', label)
+      t.equal(overlapWarnings(world).length, 1, label)
+    }
+  })
+}
+
+claim('giving up a lease does not hide a revocation whose notice is still in flight', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const operator = cluster.client()
+  for (const [form, start] of Object.entries(RELEASING_FORMS)) {
+    for (const [index, method] of METHODS.entries()) {
+      const done = start(cluster.client(), `${form}${index}`, 10_000, async (lease) => {
+        await operator.get(lease.name)
+        cluster.network.latencyMs = (direction) => (direction === 'down' ? 100 : 0)
+        const revoked = operator.revoke(lease.name)
+        await sleep(cluster, 50)
+        t.equal(lease.lost, null)
+        await giveUp(lease, method)
+        await revoked
+        cluster.network.latencyMs = () => 0
+      })
+      t.equal(await cluster.until(outcomeOf(done)), 'LEASE_LOST revoked', `${form}, ${String(method)}`)
+    }
+  }
+})
+
+t.test('work may continue after it gave up its lease in time, even if the release arrives late', async (t) => {
+  for (const { form, start, method, ttl, replies, label } of CASES) {
+    // A handover waits for the run() that calls it.
+    if (form === 'run' && method === 'handover') continue
+    const world = lateWorld(replies)
+    const done = start(world.client(), 'n', ttl, async (lease) => {
+      world.time.skip(lease.remainingMs() - 1)
+      await giveUp(lease, method)
+      await sleep(world, 2 * ttl)
+    })
+    t.same([await world.time.until(outcomeOf(done)), overlapWarnings(world)], ['resolved', []], label)
+  }
+})
+
+claim('finish() reports an expiry every time, also after a release', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const lease = await cluster.until(cluster.client().acquire('n', { ttl: 500 }))
+  await cluster.advance(1_500)
+  t.equal(await cluster.until(lease.release()), false)
+  t.equal(lease.lost, 'expired')
+  for (let i = 0; i < 2; i++) t.match(await cluster.until(failure(lease.finish())), { reason: 'expired' })
+})
