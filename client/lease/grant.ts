@@ -56,6 +56,8 @@ export interface PendingRelease {
 interface Ending {
   /** Resolves when the latest transfer has ended in any way. */
   transfer: Promise<void> | null
+  /** The copy that the holder got back from its latest failed transfer. */
+  kept: Grant | null
   /** A release has begun. */
   released: boolean
   /**
@@ -124,6 +126,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   /** Shared with its clones, because a request by any of them ends all. */
   ending: Ending = {
     transfer: null,
+    kept: null,
     released: false,
     standIn: null,
     abandoned: null,
@@ -196,7 +199,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     return this.#ended
   }
 
-  /** The error for the loss, always the same object, or null if the grant has not ended. */
+  /** The error for the loss, the same object for the same reason, or null if the grant has not ended. */
   get lost(): LeaseLostError | null {
     if (this.#ended === null || this.#lost !== null) return this.#lost
     const { name, token } = this.info
@@ -242,6 +245,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   markEndedOnCluster(reason: LossReason): void {
     this.endedOnCluster = true
     this.lose(reason)
+  }
+
+  /** Corrects the reason of a grant whose release or transfer found it revoked. The notice had not arrived by then. */
+  markFoundRevoked(): void {
+    if (wasLost(this)) return
+    this.#ended = 'revoked'
+    this.#lost = null
   }
 
   /** Aborts when the grant ends, at its local expiry at the latest. The reason is the LeaseLostError. */

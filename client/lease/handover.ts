@@ -13,7 +13,7 @@ import type { Task } from './active-work.js'
 import { BoundedRenewal } from './bounded-renewal.js'
 import { areCallers } from './callers.js'
 import type { Grant } from './grant.js'
-import { detectLoss, type WorkDeps } from './with-lease.js'
+import type { WorkDeps } from './with-lease.js'
 
 const OPTIONS: KnownOptions<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
 const DRAIN_MS = 10_000
@@ -94,13 +94,9 @@ export function drainForHandover(
   }
 }
 
-/**
- * The work of `withLease()` or `lead()` from which the current function was called. A handover counts it as stopped,
- * unless the lease was already lost under it.
- */
-export function callingWork({ activeWork }: WorkDeps, grant: Grant): Task[] {
-  if (detectLoss(grant) !== null) return []
-  const tasks = [...activeWork.tasksOf(grant.info.token)].filter(isMainWork)
+/** The work of `withLease()` or `lead()` from which the current function was called. A handover does not wait for it. */
+export function callingWork({ activeWork }: WorkDeps, { info }: Grant): Task[] {
+  const tasks = [...activeWork.tasksOf(info.token)].filter(isMainWork)
   const isCaller = areCallers(tasks.map(({ main }) => main!))
   return tasks.filter((_, index) => isCaller[index])
 }

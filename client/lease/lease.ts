@@ -13,7 +13,7 @@ import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Task } from './active-work.js'
-import { forgetExpiry, lossAfterClose, warnIfExpiredAfterClose } from './after-close.js'
+import { forgetExpiry, warnIfExpiredAfterClose } from './after-close.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
@@ -318,9 +318,10 @@ export class Lease implements AsyncDisposable {
    */
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
-    const kept = this.#grant.remainingMs() > 0
-    const givenUpInTime = this.#givenUp && detectLoss(this.#grant) === null
-    const lost = givenUpInTime ? null : (lossAfterClose(this.#grant) ?? this.#grant.lost)
+    const loss = detectLoss(this.#grant)
+    const kept = this.#grant.lossReason === null
+    const givenUpInTime = this.#givenUp && loss === null
+    const lost = givenUpInTime ? null : (loss ?? this.#grant.lost)
     forgetExpiry(this.#deps, this.#grant)
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
@@ -380,13 +381,16 @@ export class Lease implements AsyncDisposable {
       error: (code, fields) => {
         this.#beforeTransfer = null
         if (code === ERRORS.NO_SUCH_WAITER.wire) {
+          grant.ending.kept = kept
           const lease = createLease(this.#deps, kept)
           // A release that began during the transfer is about to end the grant.
           if (grant.ending.released) kept.lose('released')
           throw new NotTransferredError(outcomeError(code, fields).message, lease)
         }
         if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true
-        throw grantError(name, code, fields)
+        const error = grantError(name, code, fields)
+        if (error instanceof LeaseLostError && error.reason === 'revoked') grant.markFoundRevoked()
+        throw error
       },
     })
   }
@@ -420,6 +424,9 @@ export class Lease implements AsyncDisposable {
     // After a failed transfer, another object has the grant.
     const grant = this.#deps.grants.get(this.token) ?? this.#grant
     const beforeClose = !grant.releasedByClose
+    const hadWork = this.#deps.activeWork.tasksOf(this.token).size > 0
+    // The drain misses a loss under the work that calls the handover, and one that only the release reveals.
+    const lostUnderWork = (): boolean => hadWork && detectLoss(grant) !== null
     let startDrain = (): void => {}
     const forget = (): void => {
       if (this.#handover === result) this.#handover = null
@@ -432,7 +439,7 @@ export class Lease implements AsyncDisposable {
         } else
           this.#stepDown(args, drained, beforeClose)
             .finally(forget)
-            .then(() => resolve(drained), reject)
+            .then(() => resolve(drained && !lostUnderWork()), reject)
       })
     })
     this.#handover = result
@@ -449,7 +456,7 @@ export class Lease implements AsyncDisposable {
       throw standIn.lost
     }
     if (to === null) {
-      // The handover reports such a loss at once. In an outage, a release would delay that and then fail.
+      // A release that succeeds would hide from `finish()` that the lease was lost under running work.
       const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
       if (!lostUnderWork) await this.#release(callOptions)
       return
@@ -535,7 +542,9 @@ export class Lease implements AsyncDisposable {
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason
     this.#deps.grants.markReleased(grant)
-    return releaseGrant(this.#deps, grant, options)
+    const ended = await releaseGrant(this.#deps, grant, options)
+    if (ended === 'revoked') grant.markFoundRevoked()
+    return ended
   }
 
   /** Throws before anything changes if the signal is already aborted. */

@@ -70,7 +70,7 @@ export async function runWork<T>(
   } finally {
     // Work that blocked the event loop ends before the timer of an expiry can fire.
     for (const grant of grants) {
-      grant.remainingMs()
+      detectLoss(grant)
       warnIfExpiredAfterClose(deps, grant)
     }
     for (const cleanup of cleanups) cleanup()
@@ -99,11 +99,16 @@ export async function afterDrains<T>(
 }
 
 /** The error if the grant was lost before its holder gave it up. */
-const lossOf = (grant: Grant): LeaseLostError | null => (wasLost(grant) ? grant.lost : lossAfterClose(grant))
+function lossOf(grant: Grant): LeaseLostError | null {
+  if (wasLost(grant)) return grant.lost
+  const { kept } = grant.ending
+  return kept !== null && wasLost(kept) ? kept.lost : lossAfterClose(grant)
+}
 
 /** Like `lossOf`, but first records an expiry that no timer has noticed. */
 export function detectLoss(grant: Grant): LeaseLostError | null {
   grant.remainingMs()
+  grant.ending.kept?.remainingMs()
   grant.ending.standIn?.remainingMs()
   return lossOf(grant)
 }

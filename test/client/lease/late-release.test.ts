@@ -1,5 +1,5 @@
 /** Work that gives up its lease still learns of an earlier loss, and of no later one. */
-import type { Client, Lease } from '@leasehold/client'
+import type { Client, Lease, NotTransferredError } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { LIMITS, OP } from '@leasehold/protocol'
 import t from '#tap'
@@ -9,8 +9,8 @@ import { error, FakeWorld } from '../support/fake.js'
 type Work = (lease: Lease) => Promise<void>
 type Form = (client: Client, name: string, ttl: number, work: Work) => Promise<unknown>
 
-const METHODS = ['release', 'finish', 'handover', Symbol.asyncDispose] as const
-const RELEASING_FORMS: Record<string, Form> = {
+const METHODS = ['release', 'finish', 'handover', 'transfer', Symbol.asyncDispose] as const
+const FORMS: Record<string, Form> = {
   withLease: (client, name, ttl, work) => client.withLease(name, { ttl }, work),
   withLeases: (client, name, ttl, work) => client.withLeases([name], { ttl }, ({ leases }) => work(leases[0]!)),
   runOnce: (client, name, ttl, work) => client.runOnce(name, { ttl, atLeast: 0 }, work),
@@ -23,9 +23,6 @@ const RELEASING_FORMS: Record<string, Form> = {
       return 'stop'
     })
   },
-}
-const FORMS: Record<string, Form> = {
-  ...RELEASING_FORMS,
   run: async (client, name, ttl, work) => {
     const lease = await client.acquire(name, { ttl })
     await lease.run(() => work(lease), { renewFor: '1d' })
@@ -42,7 +39,7 @@ const outcomeOf = (result: Promise<unknown>): Promise<string> =>
 /** Returns the call's result, or its error. */
 async function giveUp(lease: Lease, method: (typeof METHODS)[number]): Promise<unknown> {
   try {
-    return await lease[method]()
+    return await (method === 'transfer' ? lease.transfer('next') : lease[method]())
   } catch (error) {
     return error
   }
@@ -77,7 +74,7 @@ for (const timersRun of [false, true]) {
         world.time.skip(ttl)
         if (timersRun) await sleep(world, 20)
         const result = await giveUp(lease, method)
-        if ((method === 'release' && replies) || method === 'handover') t.equal(result, false, label)
+        if (replies && (method === 'release' || method === 'handover')) t.equal(result, false, label)
       })
       t.equal(await world.time.until(outcomeOf(done)), 'LEASE_LOST expired', label)
       t.equal(overlapWarnings(world).length, 1, label)
@@ -88,7 +85,7 @@ for (const timersRun of [false, true]) {
 claim('giving up a lease does not hide a revocation whose notice is still in flight', async (t, cluster) => {
   await cluster.advance(LIMITS.holdMs)
   const operator = cluster.client()
-  for (const [form, start] of Object.entries(RELEASING_FORMS)) {
+  for (const [form, start] of Object.entries(FORMS)) {
     for (const [index, method] of METHODS.entries()) {
       const done = start(cluster.client(), `${form}${index}`, 10_000, async (lease) => {
         await operator.get(lease.name)
@@ -96,7 +93,9 @@ claim('giving up a lease does not hide a revocation whose notice is still in fli
         const revoked = operator.revoke(lease.name)
         await sleep(cluster, 50)
         t.equal(lease.lost, null)
-        await giveUp(lease, method)
+        const result = await giveUp(lease, method)
+        if (method === 'release' || method === 'handover') t.equal(result, false)
+        t.equal(lease.lost, 'revoked')
         await revoked
         cluster.network.latencyMs = () => 0
       })
@@ -116,6 +115,38 @@ t.test('work may continue after it gave up its lease in time, even if the releas
       await sleep(world, 2 * ttl)
     })
     t.same([await world.time.until(outcomeOf(done)), overlapWarnings(world)], ['resolved', []], label)
+  }
+})
+
+t.test('a release just after the local expiry is sent, and its success shows that nothing overlapped', async (t) => {
+  for (const method of METHODS.filter((method) => method !== 'transfer')) {
+    const world = new FakeWorld()
+    const done = world.client().withLease('n', { ttl: 1_000 }, async (lease) => {
+      world.time.skip(lease.remainingMs() + 1)
+      await giveUp(lease, method)
+      return world.got(OP.release).length
+    })
+    t.equal(await world.time.until(done), 1, String(method))
+  }
+})
+
+claim('a failed transfer does not hide an expiry of the lease that was kept', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  const endings: [expected: string, work: Work][] = [
+    ['resolved', () => sleep(cluster, 100)],
+    ['resolved', (kept) => kept.release().then(() => sleep(cluster, 2_000))],
+    ['resolved', (kept) => kept.run(() => sleep(cluster, 2_000), { renewFor: '1m' })],
+    ['LEASE_LOST expired', () => sleep(cluster, 2_000)],
+  ]
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const [index, [expected, work]] of endings.entries()) {
+      const done = start(cluster.client(), `${form}${index}`, 500, async (lease) => {
+        const first = (await failure(lease.transfer('nobody'))) as NotTransferredError
+        const second = (await failure(first.kept.transfer('nobody'))) as NotTransferredError
+        await work(second.kept)
+      })
+      t.equal(await cluster.until(outcomeOf(done)), expected, `${form}, ending ${index}`)
+    }
   }
 })
 
