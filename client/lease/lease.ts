@@ -319,13 +319,13 @@ export class Lease implements AsyncDisposable {
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
     const loss = detectLoss(this.#grant)
-    const kept = this.#grant.lossReason === null
+    const stillHeld = this.#grant.lossReason === null
     const givenUpInTime = this.#givenUp && loss === null
     const lost = givenUpInTime ? null : (loss ?? this.#grant.lost)
     forgetExpiry(this.#deps, this.#grant)
-    const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
+    const ended = await this.#giveUp(callOptions).catch(() => (stillHeld ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
-    if (ended === null || (kept && ended === 'expired')) return
+    if (ended === null || (stillHeld && ended === 'expired')) return
     // The holder may learn of a revocation only from the reply to its release.
     if (givenUpInTime && ended !== 'revoked') return
     throw lost ?? new LeaseLostError(this.name, this.token, ended)
@@ -457,8 +457,8 @@ export class Lease implements AsyncDisposable {
     }
     if (to === null) {
       // A release that succeeds would hide from `finish()` that the lease was lost under running work.
-      const lostUnderWork = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
-      if (!lostUnderWork) await this.#release(callOptions)
+      const skipRelease = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
+      if (!skipRelease) await this.#release(callOptions)
       return
     }
     const stillHeld = beforeClose && grant.releasedByClose && grant.release === null
@@ -534,11 +534,15 @@ export class Lease implements AsyncDisposable {
     throw minTooLargeError(minMs, this.#fullMs, this.ttlMs)
   }
 
+  /** A grant records only the first reason why it ended, so an expiry must be detected before the release. */
+  #release(options: RequestOptions): Promise<LossReason | null> {
+    detectLoss(this.#grant)
+    return this.#giveUp(options)
+  }
+
   /** Ends the grant locally, then releases it. Resolves with null, or with the reason why it had already ended. */
-  async #release(options: RequestOptions): Promise<LossReason | null> {
+  async #giveUp(options: RequestOptions): Promise<LossReason | null> {
     const grant = this.#grant
-    // The first reason is kept, so an expiry must be recorded before the release is.
-    detectLoss(grant)
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason
     this.#deps.grants.markReleased(grant)
