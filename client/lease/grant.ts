@@ -16,6 +16,8 @@ import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
 /** Stalls are named as the cause of an expiry if they took this much of the TTL. */
 const STALLED_SHARE = 1 / 3
 
+const KEPT_UNRENEWED = 'A failed transfer stops renewal: call kept.ensure(), or continue in kept.run() with renewFor'
+
 /** Shared by all grants of a client. */
 export interface GrantDeps {
   readonly timeline: Timeline
@@ -203,9 +205,15 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   get lost(): LeaseLostError | null {
     if (this.#ended === null || this.#lost !== null) return this.#lost
     const { name, token } = this.info
-    const message = lossMessage(name, token, this.#ended, this.stallHint ?? this.renewer?.explain(this.#ended))
+    const message = lossMessage(name, token, this.#ended, this.explain(this.#ended))
     this.#lost = new LeaseLostError(name, token, this.#ended, 'yes', message)
     return this.#lost
+  }
+
+  /** The cause of this end, as a sentence for a message, or null if no specific cause is known. */
+  explain(reason: LossReason): string | null {
+    const keptHint = reason === 'expired' && this.ending.kept === this ? KEPT_UNRENEWED : null
+    return this.stallHint ?? this.renewer?.explain(reason) ?? keptHint
   }
 
   /** Applies a successful reply. Validity counts from `sent`, taken before that attempt. Ignored after the end. */
@@ -325,7 +333,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     const { totalMs, longestMs } = this.#deps.wheel.stalls.since(this.#mark)
     if (totalMs === 0 || totalMs < this.info.ttlMs * STALLED_SHARE) return null
     const stalls = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
-    const advice = `keep synchronous steps under a tenth of ttl (${this.info.ttlMs} ms) and await ensure() between them, or use a worker thread`
+    const advice = `keep synchronous steps under ${Math.floor(this.info.ttlMs / 10)} ms (a tenth of ttl) and await ensure() between them, or use a worker thread`
     // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
     if (this.renewer !== null && this.renewer.leftMs() <= 0)
       return `${this.renewer.explain(reason)}. ${stalls}: ${advice}`

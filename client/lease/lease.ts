@@ -22,7 +22,7 @@ import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { checkWork, detectLoss, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
+import { checkWork, detectLoss, runWork, throwIfLost, type WorkDeps, warnIfExpired, watchKept } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -287,7 +287,7 @@ export class Lease implements AsyncDisposable {
     try {
       return await work(this.lostSignal())
     } finally {
-      grant.remainingMs()
+      detectLoss(grant)
       warnIfExpiredAfterClose(this.#deps, grant)
       unsubscribe()
       this.#deps.activeWork.leave(this.token, task)
@@ -385,6 +385,7 @@ export class Lease implements AsyncDisposable {
           const lease = createLease(this.#deps, kept)
           // A release that began during the transfer is about to end the grant.
           if (grant.ending.released) kept.lose('released')
+          else watchKept(this.#deps, kept)
           throw new NotTransferredError(outcomeError(code, fields).message, lease)
         }
         if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true

@@ -121,12 +121,21 @@ export function throwIfLost(grants: readonly Grant[]): void {
   }
 }
 
+/** Work in flight watches only the grant that a failed transfer ended, so this warns of an expiry of the copy. */
+export function watchKept(deps: WorkDeps, kept: Grant): void {
+  const hasWork = (): boolean => deps.activeWork.tasksOf(kept.info.token).size > 0
+  const ended = (): void => {
+    if (hasWork()) warnIfExpired(deps, kept)
+  }
+  if (hasWork() && !kept.addLossListener(ended)) ended()
+}
+
 /** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */
 export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
-  const { lossReason, renewer, stallHint, warned } = grant
+  const { lossReason, warned } = grant
   if (lossReason === null || warned) return
   // Work that renews by itself learns of a failed renewal from ensure(). Under renewFor, no call would throw it.
-  const help = stallHint ?? renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
+  const help = grant.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
   if (help === null) return
   grant.warned = true
   warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)

@@ -150,6 +150,26 @@ claim('a failed transfer does not hide an expiry of the lease that was kept', as
   }
 })
 
+t.test('an expiry of the lease that was kept causes one warning while the work is running', async (t) => {
+  for (const [form, start] of Object.entries(FORMS)) {
+    for (const ending of ['waits', 'blocks', 'returns'] as const) {
+      const label = `${form}, work that ${ending}`
+      const world = new FakeWorld()
+      world.answer = (request) => (request.op === OP.transfer ? error('NO_SUCH_WAITER') : world.obliging(request))
+      const done = start(world.client(), 'n', 1_000, async (lease) => {
+        const { kept } = (await failure(lease.transfer('nobody'))) as NotTransferredError
+        if (ending === 'blocks') world.time.skip(2_000)
+        if (ending !== 'waits') return
+        await sleep(world, 2_000)
+        t.match(overlapWarnings(world), [/kept\.run\(\)/], label)
+        t.throws(() => kept.assert(), { reason: 'expired', message: /kept\.run\(\)/ }, label)
+      })
+      await world.time.until(outcomeOf(done).then(() => sleep(world, 2_000)))
+      t.equal(overlapWarnings(world).length, ending === 'returns' ? 0 : 1, label)
+    }
+  }
+})
+
 claim('finish() reports an expiry every time, also after a release', async (t, cluster) => {
   await cluster.advance(LIMITS.holdMs)
   const lease = await cluster.until(cluster.client().acquire('n', { ttl: 500 }))
