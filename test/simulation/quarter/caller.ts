@@ -46,6 +46,11 @@ export class Caller {
     return this.#hasFailed
   }
 
+  /** Whether the client has no request left, not even one that waits for a retry in the background. */
+  get isIdle(): boolean {
+    return this.#client.stats().inFlight === 0
+  }
+
   /** Call once the client has had a healthy cluster for long enough. */
   forgetFailures(): void {
     this.#hasFailed = false

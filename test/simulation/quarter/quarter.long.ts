@@ -2,4 +2,4 @@
 import { testSeeds } from '../test-seeds.js'
 
 testSeeds({ engine: 'raft', scenario: 'quarter', seeds: [1, 214301898], twice: 0, exhaustive: true })
-testSeeds({ engine: 'etcd', scenario: 'quarter', seeds: [2], twice: 0 })
+testSeeds({ engine: 'etcd', scenario: 'quarter', seeds: [2, 428288969], twice: 0 })

@@ -157,9 +157,19 @@ class Quarter {
     const isWorking = () => scheduler.nowMs <= workEndMs || this.#callers.some(({ inFlight }) => inFlight > 0)
     do await scheduler.sleep(20)
     while (isWorking())
-    if (this.#callers.some(({ hasFailed }) => hasFailed)) await scheduler.sleep(hasFault ? RECOVERY_MS : BUSY_MS)
+    if (this.#callers.some(({ hasFailed }) => hasFailed)) await this.#waitForRetries(hasFault)
     for (const caller of this.#callers) caller.forgetFailures()
     for (const charge of ledger.charges.slice(firstCharge)) charge.endMs = Math.min(charge.endMs, dateMs())
+  }
+
+  /** A skip does not move the clients' clocks, so a retry after it would outlive the cluster's record of its request. */
+  async #waitForRetries(hasFault: boolean): Promise<void> {
+    const { scheduler, invariants } = this.#cluster
+    const untilMs = scheduler.nowMs + RECOVERY_MS
+    const isIdle = (): boolean => this.#callers.every((caller) => caller.isIdle)
+    await scheduler.sleep(hasFault ? RECOVERY_MS : BUSY_MS)
+    while (!isIdle() && scheduler.nowMs < untilMs) await scheduler.sleep(20)
+    invariants.check(isIdle(), `a client is still retrying after ${RECOVERY_MS} ms with a healthy cluster`)
   }
 
   async #operate(keys: readonly string[], renames: boolean): Promise<void> {
