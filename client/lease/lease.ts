@@ -323,7 +323,7 @@ export class Lease implements AsyncDisposable {
     const givenUpInTime = this.#givenUp && loss === null
     const lost = givenUpInTime ? null : (loss ?? this.#grant.lost)
     forgetExpiry(this.#deps, this.#grant)
-    const ended = await this.#giveUp(callOptions).catch(() => (stillHeld ? null : 'unreachable'))
+    const ended = await this.#endAndRelease(callOptions).catch(() => (stillHeld ? null : 'unreachable'))
     // If the lease expired while the release was in flight, the work had already finished.
     if (ended === null || (stillHeld && ended === 'expired')) return
     // The holder may learn of a revocation only from the reply to its release.
@@ -538,11 +538,11 @@ export class Lease implements AsyncDisposable {
   /** A grant records only the first reason why it ended, so an expiry must be detected before the release. */
   #release(options: RequestOptions): Promise<LossReason | null> {
     detectLoss(this.#grant)
-    return this.#giveUp(options)
+    return this.#endAndRelease(options)
   }
 
   /** Ends the grant locally, then releases it. Resolves with null, or with the reason why it had already ended. */
-  async #giveUp(options: RequestOptions): Promise<LossReason | null> {
+  async #endAndRelease(options: RequestOptions): Promise<LossReason | null> {
     const grant = this.#grant
     this.#givenUp = true
     if (grant.endedOnCluster && grant.release === null) return grant.lossReason

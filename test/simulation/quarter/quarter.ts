@@ -29,7 +29,7 @@ const CALLERS = 3
 const CALLS = 16
 const BUSY_MS = 600
 const FAULT_MS_MAX = 1_500
-/** The time that a client gets after a fault to refund a failed take or to retry a settle. */
+/** The time that a client gets to refund a failed take or to retry a settle. */
 const RECOVERY_MS = 4_000
 const ORDINARY_DEPLOYS = DEPLOYS.filter((deploy) => deploy !== 'rename' && deploy !== 'revert')
 
