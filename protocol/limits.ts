@@ -67,6 +67,8 @@ export const LIMITS = {
   keyBlocksMax: 100_000,
   /** The longest pause of a quota or block of a key. */
   suspensionMsMax: 31 * 24 * HOUR_MS,
+  /** The paused quotas that a welcome frame lists. Thousands of clients may connect at once. */
+  welcomePausesMax: 100,
   quotaKeyBytesMax: 255,
   /** The ID of a settle or reset request: the caller and its idempotency key. */
   changeNameBytesMax: 520,

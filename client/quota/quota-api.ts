@@ -83,6 +83,10 @@ export class QuotaApi {
     await this.#deps.abandonedTakes.close()
   }
 
+  connectedDuringPause(name: string, pausedMs: number): void {
+    this.#open.peek(name)?.[INTERNALS].connectedDuringPause(pausedMs)
+  }
+
   /** Handles a `paused` push. */
   paused(name: string, pausedMs: number): void {
     this.#open.peek(name)?.[INTERNALS].paused(pausedMs)

@@ -21,7 +21,7 @@ import {
 } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
 import { allocateFrame } from './frame-memory.js'
-import { FIRST_REVISION, REVISION } from './revision.js'
+import { FIRST_REVISION, REVISION, WELCOME_PAUSES_REVISION } from './revision.js'
 
 export const WIRE_VERSION = 1
 export const FRAME_KIND = {
@@ -56,7 +56,14 @@ export interface Welcome {
   readonly limits: { readonly frameBytesMax: number; readonly frameRequestsMax: number; readonly inFlightMax: number }
   /** The session's revision (revision.ts). Absent in the first revision. */
   readonly revision?: number
+  /**
+   * The most recently paused shared quotas that the client may take from. A client that holds tokens of one treats it
+   * as a `paused` push. Absent if there are none, and before WELCOME_PAUSES_REVISION.
+   */
+  readonly pauses?: readonly PausedQuota[]
 }
+
+type PausedQuota = readonly [quota: string, pausedMs: number]
 
 /** A reply on the wire. operations/ declares `fields`. */
 export type WireReply = readonly [id: number, attempt: number, code: number, fields: readonly unknown[]]
@@ -209,7 +216,7 @@ function hexOfBytes(value: unknown): string {
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { frameBytesMax, frameRequestsMax, inFlightMax } = welcome.limits
-  const { revision = FIRST_REVISION } = welcome
+  const { revision = FIRST_REVISION, pauses = [] } = welcome
   return encodeFrame(FRAME_KIND.welcome, 1, [
     WIRE_VERSION,
     welcome.clusterId,
@@ -219,12 +226,13 @@ export function encodeWelcome(welcome: Welcome): Uint8Array {
     welcome.clusterMs,
     [frameBytesMax, frameRequestsMax, inFlightMax],
     ...(revision === FIRST_REVISION ? [] : [revision]),
+    ...(revision < WELCOME_PAUSES_REVISION || pauses.length === 0 ? [] : [pauses]),
   ])
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT or TOO_LARGE. */
 export function decodeWelcome(frame: Uint8Array): Welcome {
-  const fields = decodeSingle(frame, FRAME_KIND.welcome, 7, 'welcome', 1)
+  const fields = decodeSingle(frame, FRAME_KIND.welcome, 7, 'welcome', 2)
   checkVersion(fields[0])
   const limits = checkArray(fields[6], 'limits')
   checkCount(limits, 3, 'limits')
@@ -240,7 +248,14 @@ export function decodeWelcome(frame: Uint8Array): Welcome {
       inFlightMax: checkInteger(limits[2], 'inFlightMax', 1, U32_MAX),
     },
     ...(fields.length > 7 && { revision: checkInteger(fields[7], 'revision', FIRST_REVISION, REVISION) }),
+    ...(fields.length > 8 && { pauses: checkArray(fields[8], 'pauses').map(checkPausedQuota) }),
   }
+}
+
+function checkPausedQuota(value: unknown): PausedQuota {
+  const fields = checkArray(value, 'pause')
+  checkCount(fields, 2, 'pause')
+  return [checkName(fields[0], 'quota'), checkNatural(fields[1], 'pausedMs')]
 }
 
 /**

@@ -32,6 +32,9 @@ export const WAITING_COUNTS_REVISION = 4
 /** Adds estimates, partial resets, `keepUsage`, more filters of usage, `keyAssignments`, and the `change` of events. */
 export const USAGE_RECORD_REVISION = 4
 
+/** Adds the paused quotas to the welcome frame. */
+export const WELCOME_PAUSES_REVISION = 4
+
 /** The newest revision that this release speaks. */
 export const REVISION = ACKNOWLEDGE_REVISION
 

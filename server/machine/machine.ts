@@ -401,6 +401,11 @@ export class Machine {
     return this.#state().quotas.pausedMs(quota)
   }
 
+  /** At most `limit` shared quotas that are paused, themselves or through an ancestor, most recently paused first. */
+  recentlyPaused(limit: number): string[] {
+    return this.hasSuspensions ? this.#state().quotas.recentlyPaused(limit) : []
+  }
+
   /** This member's estimate of the tokens spent per second from a shared quota. It is not replicated state. */
   spentPerS(quota: string): number {
     return this.#state().quotas.spentPerS(quota)

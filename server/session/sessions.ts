@@ -49,6 +49,7 @@ export class Sessions {
   readonly #goAway: GoAwayNotifier
   readonly #stops: (() => void)[]
   #welcome: Welcome | null = null
+  #pausedQuotas: readonly string[] | null = null
   /** The version of the keys and roles against which the sessions were last checked. */
   #accessVersion: symbol | null = null
   #closed = false
@@ -142,6 +143,16 @@ export class Sessions {
     return { ...this.#welcome, clusterMs: this.replica.state.timeMs }
   }
 
+  /** The pauses for a client's welcome. The names are cached until the next poll. */
+  pausesFor(auth: AuthContext): NonNullable<Welcome['pauses']> {
+    const { state, appliedAtMs } = this.replica
+    this.#pausedQuotas ??= state.recentlyPaused(LIMITS.welcomePausesMax)
+    const sinceAppliedMs = this.clock.monotonicMs() - appliedAtMs
+    return this.#pausedQuotas
+      .map((quota) => [quota, Math.ceil(state.pausedMs(quota) - sinceAppliedMs)] as const)
+      .filter(([quota, pausedMs]) => pausedMs > 0 && auth.may('quota:take', quota))
+  }
+
   /** Asks all clients to move to another member before shutdown. Requests in flight are still answered. */
   drain(): void {
     this.#goAway.notify('SHUTTING_DOWN', 'this member is shutting down')
@@ -186,6 +197,7 @@ export class Sessions {
 
   #poll(): void {
     this.#welcome = null
+    this.#pausedQuotas = null
     this.#resizeMemory()
     if (this.replica.state.access.version !== this.#accessVersion) this.#reauthorize()
     if (!this.intake.draining) this.#goAway.poll(this.clock.monotonicMs())

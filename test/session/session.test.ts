@@ -1,5 +1,5 @@
 import { ERRORS, fencingToken, LEASE_VIEW, OFFERED, OK, OP, ProtocolError, QUEUED, waiterId } from '@leasehold/protocol'
-import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
+import { AuthContext, createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
@@ -56,6 +56,20 @@ t.test('a session completes the handshake and gets replies to a frame of request
     ['renew', 'ok', ''],
     ['release', 'ok', ''],
   ])
+})
+
+t.test('a welcome lists the rest of each pause, for the quotas that the client may take from', async (t) => {
+  const { clock, sessions, replica } = setup(t)
+  const pausedMs: Record<string, number> = { own: 5_000, foreign: 5_000, ended: 1_000 }
+  replica.state.recentlyPaused = () => Object.keys(pausedMs)
+  replica.state.pausedMs = (quota) => pausedMs[quota]!
+  replica.appliedAtMs = clock.monotonicMs()
+  clock.advance(1_000)
+  const auth = new AuthContext(replica, 'billing')
+  auth.may = (permission, name) => permission === 'quota:take' && name !== 'foreign'
+  t.strictSame(sessions.pausesFor(auth), [['own', 4_000]])
+  pausedMs.own = 0
+  t.strictSame(sessions.pausesFor(auth), [], 'a resume shows at once')
 })
 
 t.test('the latency of a write is measured at its reply, not at the end of its frame', async (t) => {

@@ -52,6 +52,7 @@ export class EmptyState implements AppliedState {
   assignedKeys: AppliedState['assignedKeys'] = () => 0
   hasSuspensions = false
   pausedMs: AppliedState['pausedMs'] = () => 0
+  recentlyPaused: AppliedState['recentlyPaused'] = () => []
   spentPerS: AppliedState['spentPerS'] = () => 0
   blockedMs: AppliedState['blockedMs'] = () => 0
   listBlocks: AppliedState['listBlocks'] = () => ({ blocks: [], next: null })

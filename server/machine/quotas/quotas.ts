@@ -108,6 +108,17 @@ export class Quotas {
     return Math.max(...this.chain(quota).map((one) => this.suspensions.remainingMs(one.name, WHOLE_QUOTA)))
   }
 
+  recentlyPaused(limit: number): string[] {
+    const names = new Set<string>()
+    for (const paused of this.suspensions.pausedQuotas()) {
+      for (const name of this.links.subtree(paused)) {
+        if (names.size === limit) return [...names]
+        if (this.get(name)?.spec.perKey === false) names.add(name)
+      }
+    }
+    return [...names]
+  }
+
   /** Whether an allotment is open, a bucket is refilling, or a pause or block has yet to end. */
   get hasTimers(): boolean {
     return this.allotments.size > 0 || this.#fullMs > this.#meta.row.timeMs || this.suspensions.table.size > 0

@@ -75,6 +75,12 @@ export class Suspensions {
     return this.table.size - this.#pauses.size
   }
 
+  /** The quotas that have a pause of their own, most recently paused first. */
+  pausedQuotas(): string[] {
+    const rows = [...this.#pauses.values()].filter(({ endMs }) => endMs > this.#meta.row.timeMs)
+    return rows.sort((a, b) => b.serial - a.serial).map(({ quota }) => quota)
+  }
+
   /** The time until the pause or block ends, or 0 if there is none. */
   remainingMs(quota: string, key: string): number {
     const row = key === WHOLE_QUOTA ? this.#pauses.get(quota) : this.table.get(rowKey(quota, key))

@@ -2,7 +2,7 @@
 import type { Quota, QuotaInput } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
-import { LIMITS } from '@leasehold/protocol'
+import { FRAME_KIND, LIMITS, openFrame } from '@leasehold/protocol'
 import { claim, failure } from '../support/assertions.js'
 
 const FOREVER = Number.POSITIVE_INFINITY
@@ -102,6 +102,38 @@ claim('idle clients whose tokens are from before a restart learn of a pause', as
   await cluster.advance(1_000)
   t.same(holders.map(reasonOf), ['paused', 'paused', 'paused'])
 })
+
+for (const olderPauses of [0, LIMITS.welcomePausesMax]) {
+  claim(`a client that reconnects stops before any reply, with ${olderPauses} older pauses`, async (t, cluster) => {
+    const { client, quota } = await setUp(cluster, PLENTY)
+    await cluster.until(client.setQuota('child', { ...PLENTY, parent: 'q' }))
+    await cluster.until(client.setQuota('unrelated', PLENTY))
+    for (let n = 0; n < olderPauses; n++) {
+      const name = `${n}`.padEnd(LIMITS.nameBytesMax, 'x')
+      await cluster.until(client.setQuota(name, PLENTY).then(() => client.quota(name).pause('1d')))
+    }
+    const holder = cluster.client()
+    const held = ['q', 'child', 'unrelated'].map((name) => holder.quota(name))
+    await stock(cluster, held)
+    const delay = (kind: number) => {
+      cluster.network.latencyMs = (_, bytes) => (bytes !== null && openFrame(bytes).kind === kind ? 400 : 0)
+    }
+    delay(FRAME_KIND.pushes)
+    const pausing = quota.pause('1m')
+    await cluster.advance(150)
+    cluster.network.cut()
+    delay(FRAME_KIND.replies)
+    t.same(held.map(reasonOf), ['ok', 'ok', 'ok'], 'the push was lost')
+    await cluster.advance(350)
+    t.same(held.map(reasonOf), ['paused', 'paused', 'ok'])
+    cluster.network.latencyMs = () => 0
+    await cluster.until(pausing)
+    await cluster.advance(400)
+    t.same(held.map(reasonOf), ['paused', 'paused', 'ok'], 'the replies agree')
+    await cluster.until(quota.resume())
+    await cluster.until(Promise.all(held.map((one) => one.take(1, { timeout: FOREVER }))), 100)
+  })
+}
 
 claim('tokens that were granted just before a pause are not spent after it', async (t, cluster) => {
   const { quota } = await setUp(cluster, PLENTY)

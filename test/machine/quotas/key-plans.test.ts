@@ -93,6 +93,10 @@ t.test(
     t.same(f.do(pause('child', 9_000)).fields, [9_000, false])
     t.same(paused(), [undefined, 9_000])
     f.do(pause('parent', 5_000))
+    t.same(
+      [1, 3].map((limit) => reloaded(f.machine).recentlyPaused(limit)),
+      [['parent'], ['parent', 'child']],
+    )
     t.same(f.do(pause('parent', 1)).fields, [5_000, false])
     t.same(f.do(pause('child', 0)).fields, [5_000, false], 'the reply shows that the parent is still paused')
     f.do(set('parent', specOf([per(2, 1_000, 2)])))
