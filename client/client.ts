@@ -477,7 +477,7 @@ function assembleWithStreams(setup: Setup): ClientCore {
   const core = assemble(setup, {
     pushes: { ...watches.pushes, paused: (quota, pausedMs) => quotas.api?.paused(quota, pausedMs) },
     poolFrame: (frame) => poolFrames.route(frame),
-    connectedDuringPause: (quota, pausedMs) => quotas.api?.connectedDuringPause(quota, pausedMs),
+    connectedDuringPause: (quota) => quotas.api?.connectedDuringPause(quota),
     lost() {
       watches.lost()
       quotas.api?.connectionLost()

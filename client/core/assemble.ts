@@ -36,7 +36,7 @@ export interface Streams {
   readonly pushes: PushHandlers
   poolFrame(frame: Uint8Array): void
   /** A new connection's welcome lists the quota as paused. */
-  connectedDuringPause(quota: string, pausedMs: number): void
+  connectedDuringPause(quota: string): void
   /** The connection was lost, and every subscription with it. */
   lost(): void
   /** Whether any pool map is subscribed to. */
@@ -89,8 +89,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
       session.bindCluster(welcome.clusterId)
       session.observeTime(welcome.clusterMs)
       clockRate.observe(welcome.clusterMs)
-      // Before draws are resent, so that their replies count as newer.
-      for (const [quota, pausedMs] of welcome.pauses ?? []) streams?.connectedDuringPause(quota, pausedMs)
+      for (const quota of welcome.paused ?? []) streams?.connectedDuringPause(quota)
       calls.opened()
       cancellations.opened()
       revocations.opened()

@@ -17,7 +17,7 @@ export interface QuotaInternals {
   /** The member that would push a pause is gone. */
   connectionLost(): void
   /** The new member reports a pause that the client may have missed. */
-  connectedDuringPause(pausedMs: number): void
+  connectedDuringPause(): void
   /** Turns an admission of `client.admit()` into a reservation, so that the middleware can refund it. */
   reservationOf(key: string, admission: Extract<Admission, { admitted: true }>, plan?: string): Reservation
   /** Refunds an admission that allowances counted. Resolves with whether it succeeded. */

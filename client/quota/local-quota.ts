@@ -22,7 +22,6 @@ import { checked, closedError, type LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
 import { Allotment } from './allotment.js'
-import { planForWaiters } from './draw-plan.js'
 import { type DrawFailure, DrawSender, type SentDraw, UNAVAILABLE_MS } from './draw-sender.js'
 import { COLD_RETRY_MS, type QuotaState } from './quota-state.js'
 import { ReconnectDraw } from './reconnect-draw.js'
@@ -89,12 +88,8 @@ export class LocalQuota {
     this.#reconnect.start()
   }
 
-  /** Without tokens, the next take draws and learns of the pause, if it still applies by then. */
-  connectedDuringPause(pausedMs: number): void {
-    if (this.#state.closed || !this.#state.hasTokens) return
-    this.paused(pausedMs)
-    // Only a draw makes the member push the end of the pause.
-    this.#draws.request(planForWaiters, this.#state.deps.clocks.monotonicMs())
+  connectedDuringPause(): void {
+    this.#reconnect.discardTokens()
   }
 
   /** Fails waiting takes, and resolves once unused tokens have been returned. `state.closed` must already be set. */

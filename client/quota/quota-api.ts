@@ -83,8 +83,8 @@ export class QuotaApi {
     await this.#deps.abandonedTakes.close()
   }
 
-  connectedDuringPause(name: string, pausedMs: number): void {
-    this.#open.peek(name)?.[INTERNALS].connectedDuringPause(pausedMs)
+  connectedDuringPause(name: string): void {
+    this.#open.peek(name)?.[INTERNALS].connectedDuringPause()
   }
 
   /** Handles a `paused` push. */

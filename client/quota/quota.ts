@@ -50,7 +50,7 @@ export class Quota implements AsyncDisposable {
       keys: this.#keys,
       paused: (pausedMs) => this.#local.paused(pausedMs),
       connectionLost: () => this.#local.connectionLost(),
-      connectedDuringPause: (pausedMs) => this.#local.connectedDuringPause(pausedMs),
+      connectedDuringPause: () => this.#local.connectedDuringPause(),
       reservationOf: (key, admission, plan) => new Reservation(deps, name, key, admission, plan),
       refund: (key, tokens, plan, takenAtMs) =>
         deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),

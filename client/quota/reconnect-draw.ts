@@ -3,7 +3,7 @@
  * to the clients that have drawn from it.
  */
 
-import { CONTROLS_REVISION } from '@leasehold/protocol'
+import { CONTROLS_REVISION, LIMITS } from '@leasehold/protocol'
 import { Alarm } from '../time/timer-wheel.js'
 import { planForWaiters } from './draw-plan.js'
 import type { DrawSender } from './draw-sender.js'
@@ -16,6 +16,8 @@ export class ReconnectDraw {
   readonly #state: QuotaState
   readonly #draws: DrawSender
   readonly #alarm = new Alarm((nowMs) => this.#check(nowMs))
+  /** When the discarded tokens would have expired at the latest. */
+  #discardedUntilMs = 0
 
   constructor(state: QuotaState, draws: DrawSender) {
     this.#state = state
@@ -27,6 +29,15 @@ export class ReconnectDraw {
     if (this.#state.hasTokens) this.#state.deps.wheel.set(this.#alarm, 0)
   }
 
+  /** Call if the welcome lists the quota as paused. That pause may have ended, so only the draw's reply applies it. */
+  discardTokens(): void {
+    if (this.#state.closed || !this.#state.hasTokens) return
+    const nowMs = this.#state.deps.clocks.monotonicMs()
+    this.#state.returnTokens(nowMs)
+    this.#discardedUntilMs = nowMs + LIMITS.quotaGrantMs
+    this.#check(nowMs)
+  }
+
   close(): void {
     this.#state.deps.wheel.clear(this.#alarm)
   }
@@ -34,7 +45,8 @@ export class ReconnectDraw {
   #check(nowMs: number): void {
     const { connections, wheel } = this.#state.deps
     const hasDrawn = connections.open && this.#draws.lastReply.connection === connections.generation
-    if (this.#state.closed || hasDrawn || !this.#state.hasTokens || connections.revision < CONTROLS_REVISION) return
+    const isNeeded = this.#state.hasTokens || nowMs < this.#discardedUntilMs
+    if (this.#state.closed || hasDrawn || !isNeeded || connections.revision < CONTROLS_REVISION) return
     this.#draws.request(planForWaiters, nowMs)
     wheel.set(this.#alarm, nowMs + CHECK_MS)
   }

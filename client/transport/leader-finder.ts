@@ -161,11 +161,7 @@ export class LeaderFinder {
       else if (endpoints.find(welcome.leaderUrl) !== leader) this.cancel()
       else if (roundTripMs > Math.max(this.#acquireMs, NEARBY_MS)) this.cancel()
       else {
-        // Its pauses may have ended by the time of the switch. Until then, the current member reports them.
-        this.#spare = {
-          welcome: { ...welcome, pauses: [] },
-          expiry: environment.clocks.after(SPARE_MS, () => this.cancel()),
-        }
+        this.#spare = { welcome, expiry: environment.clocks.after(SPARE_MS, () => this.cancel()) }
         this.switchIfIdle()
       }
     })

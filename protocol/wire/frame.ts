@@ -57,13 +57,11 @@ export interface Welcome {
   /** The session's revision (revision.ts). Absent in the first revision. */
   readonly revision?: number
   /**
-   * The most recently paused shared quotas that the client may take from. A client that holds tokens of one treats it
-   * as a `paused` push. Absent if there are none, and before WELCOME_PAUSES_REVISION.
+   * Of the cluster's most recently paused shared quotas, those that the client may take from. The client discards their
+   * tokens and draws. Absent if there are none, and before WELCOME_PAUSES_REVISION.
    */
-  readonly pauses?: readonly PausedQuota[]
+  readonly paused?: readonly string[]
 }
-
-type PausedQuota = readonly [quota: string, pausedMs: number]
 
 /** A reply on the wire. operations/ declares `fields`. */
 export type WireReply = readonly [id: number, attempt: number, code: number, fields: readonly unknown[]]
@@ -216,7 +214,7 @@ function hexOfBytes(value: unknown): string {
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { frameBytesMax, frameRequestsMax, inFlightMax } = welcome.limits
-  const { revision = FIRST_REVISION, pauses = [] } = welcome
+  const { revision = FIRST_REVISION, paused = [] } = welcome
   return encodeFrame(FRAME_KIND.welcome, 1, [
     WIRE_VERSION,
     welcome.clusterId,
@@ -226,7 +224,7 @@ export function encodeWelcome(welcome: Welcome): Uint8Array {
     welcome.clusterMs,
     [frameBytesMax, frameRequestsMax, inFlightMax],
     ...(revision === FIRST_REVISION ? [] : [revision]),
-    ...(revision < WELCOME_PAUSES_REVISION || pauses.length === 0 ? [] : [pauses]),
+    ...(revision < WELCOME_PAUSES_REVISION || paused.length === 0 ? [] : [paused]),
   ])
 }
 
@@ -248,14 +246,8 @@ export function decodeWelcome(frame: Uint8Array): Welcome {
       inFlightMax: checkInteger(limits[2], 'inFlightMax', 1, U32_MAX),
     },
     ...(fields.length > 7 && { revision: checkInteger(fields[7], 'revision', FIRST_REVISION, REVISION) }),
-    ...(fields.length > 8 && { pauses: checkArray(fields[8], 'pauses').map(checkPausedQuota) }),
+    ...(fields.length > 8 && { paused: checkArray(fields[8], 'paused').map((name) => checkName(name, 'quota')) }),
   }
-}
-
-function checkPausedQuota(value: unknown): PausedQuota {
-  const fields = checkArray(value, 'pause')
-  checkCount(fields, 2, 'pause')
-  return [checkName(fields[0], 'quota'), checkNatural(fields[1], 'pausedMs')]
 }
 
 /**

@@ -44,7 +44,7 @@ interface SessionContext extends WatchContext {
   readonly sendBuffers: SendBuffers
   readonly reader: RequestReader
   welcome(): Welcome
-  pausesFor(auth: AuthContext): NonNullable<Welcome['pauses']>
+  pausedQuotasFor(auth: AuthContext): string[]
   register(session: Session, hello: Hello, auth: AuthContext): void
   unregister(session: Session): void
 }
@@ -252,8 +252,8 @@ export class Session implements SocketHandle, ReplySink, SlowReader, Sheddable {
     const sender = { principal: auth.principal, scope: `s:${hello.sessionId}` }
     this.#dispatcher = new RequestDispatcher(this.#context.intake, sender, this, { auth, revision: this.revision })
     this.#context.register(this, hello, auth)
-    const pauses = this.#context.pausesFor(auth)
-    this.#socket.send(encodeWelcome({ ...this.#context.welcome(), revision: this.revision, pauses }))
+    const paused = this.#context.pausedQuotasFor(auth)
+    this.#socket.send(encodeWelcome({ ...this.#context.welcome(), revision: this.revision, paused }))
     const early = this.#earlyFrames ?? []
     this.#earlyFrames = null
     for (const frame of early) this.message(frame)

@@ -143,14 +143,11 @@ export class Sessions {
     return { ...this.#welcome, clusterMs: this.replica.state.timeMs }
   }
 
-  /** The pauses for a client's welcome. The names are cached until the next poll. */
-  pausesFor(auth: AuthContext): NonNullable<Welcome['pauses']> {
-    const { state, appliedAtMs } = this.replica
+  /** The paused quotas for a client's welcome. A new pause shows from the next poll. */
+  pausedQuotasFor(auth: AuthContext): string[] {
+    const { state } = this.replica
     this.#pausedQuotas ??= state.recentlyPaused(LIMITS.welcomePausesMax)
-    const sinceAppliedMs = this.clock.monotonicMs() - appliedAtMs
-    return this.#pausedQuotas
-      .map((quota) => [quota, Math.ceil(state.pausedMs(quota) - sinceAppliedMs)] as const)
-      .filter(([quota, pausedMs]) => pausedMs > 0 && auth.may('quota:take', quota))
+    return this.#pausedQuotas.filter((quota) => state.pausedMs(quota) > 0 && auth.may('quota:take', quota))
   }
 
   /** Asks all clients to move to another member before shutdown. Requests in flight are still answered. */

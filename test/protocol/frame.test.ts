@@ -73,10 +73,10 @@ t.test('hello and welcome frames round-trip', async (t) => {
   t.same(decodeWelcome(encodeWelcome(welcome)), welcome)
   t.same(decodeWelcome(encodeWelcome({ ...welcome, revision: 2 })), { ...welcome, revision: 2 })
   t.same(encodeWelcome({ ...welcome, revision: 1 }), encodeWelcome(welcome), 'the first revision is implicit')
-  const pauses = [['q', 5]] as const
-  t.same(decodeWelcome(encodeWelcome({ ...welcome, revision: 4, pauses })), { ...welcome, revision: 4, pauses })
+  const paused = ['q']
+  t.same(decodeWelcome(encodeWelcome({ ...welcome, revision: 4, paused })), { ...welcome, revision: 4, paused })
   for (const revision of [1, 2, 3])
-    t.same(encodeWelcome({ ...welcome, revision, pauses }), encodeWelcome({ ...welcome, revision }), 'no pauses')
+    t.same(encodeWelcome({ ...welcome, revision, paused }), encodeWelcome({ ...welcome, revision }), 'an older client')
   t.same(decodeWelcome(encodeWelcome({ ...welcome, leaderUrl: null })), { ...welcome, leaderUrl: null })
   for (const sessionId of ['', 'ab', `${hello.sessionId}0`, hello.sessionId.toUpperCase(), 'g'.repeat(32)]) {
     assertRejected(

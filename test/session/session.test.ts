@@ -58,18 +58,16 @@ t.test('a session completes the handshake and gets replies to a frame of request
   ])
 })
 
-t.test('a welcome lists the rest of each pause, for the quotas that the client may take from', async (t) => {
-  const { clock, sessions, replica } = setup(t)
-  const pausedMs: Record<string, number> = { own: 5_000, foreign: 5_000, ended: 1_000 }
+t.test('a welcome lists the paused quotas that the client may take from', async (t) => {
+  const { sessions, replica } = setup(t)
+  const pausedMs: Record<string, number> = { own: 5_000, foreign: 5_000 }
   replica.state.recentlyPaused = () => Object.keys(pausedMs)
   replica.state.pausedMs = (quota) => pausedMs[quota]!
-  replica.appliedAtMs = clock.monotonicMs()
-  clock.advance(1_000)
   const auth = new AuthContext(replica, 'billing')
   auth.may = (permission, name) => permission === 'quota:take' && name !== 'foreign'
-  t.strictSame(sessions.pausesFor(auth), [['own', 4_000]])
+  t.strictSame(sessions.pausedQuotasFor(auth), ['own'])
   pausedMs.own = 0
-  t.strictSame(sessions.pausesFor(auth), [], 'a resume shows at once')
+  t.strictSame(sessions.pausedQuotasFor(auth), [], 'a resume shows at once')
 })
 
 t.test('the latency of a write is measured at its reply, not at the end of its frame', async (t) => {

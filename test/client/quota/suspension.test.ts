@@ -22,6 +22,10 @@ async function stock(cluster: TestCluster, quotas: readonly Quota[]): Promise<vo
   if (quotas.some((quota) => quota.peek() === 0)) throw new Error('a client holds no tokens')
 }
 
+function delayFrames(cluster: TestCluster, ...kinds: number[]): void {
+  cluster.network.latencyMs = (_, bytes) => (bytes !== null && kinds.includes(openFrame(bytes).kind) ? 400 : 0)
+}
+
 const reasonOf = (quota: Quota) => {
   const result = quota.tryTake()
   return result.ok ? 'ok' : result.reason
@@ -115,25 +119,36 @@ for (const olderPauses of [0, LIMITS.welcomePausesMax]) {
     const holder = cluster.client()
     const held = ['q', 'child', 'unrelated'].map((name) => holder.quota(name))
     await stock(cluster, held)
-    const delay = (kind: number) => {
-      cluster.network.latencyMs = (_, bytes) => (bytes !== null && openFrame(bytes).kind === kind ? 400 : 0)
-    }
-    delay(FRAME_KIND.pushes)
+    delayFrames(cluster, FRAME_KIND.pushes)
     const pausing = quota.pause('1m')
     await cluster.advance(150)
     cluster.network.cut()
-    delay(FRAME_KIND.replies)
+    delayFrames(cluster, FRAME_KIND.replies)
     t.same(held.map(reasonOf), ['ok', 'ok', 'ok'], 'the push was lost')
     await cluster.advance(350)
-    t.same(held.map(reasonOf), ['paused', 'paused', 'ok'])
+    t.same(held.map(reasonOf), ['cold', 'cold', 'ok'])
     cluster.network.latencyMs = () => 0
     await cluster.until(pausing)
     await cluster.advance(400)
-    t.same(held.map(reasonOf), ['paused', 'paused', 'ok'], 'the replies agree')
+    t.same(held.map(reasonOf), ['paused', 'paused', 'ok'], 'the replies report the pause')
     await cluster.until(quota.resume())
     await cluster.until(Promise.all(held.map((one) => one.take(1, { timeout: FOREVER }))), 100)
   })
 }
+
+claim('a waiting take succeeds if a pause ends while the welcome is in transit', async (t, cluster) => {
+  const { quota, other } = await setUp(cluster, PLENTY)
+  await stock(cluster, [other])
+  delayFrames(cluster, FRAME_KIND.pushes, FRAME_KIND.welcome)
+  await cluster.until(quota.pause('1h'))
+  await cluster.advance(150)
+  cluster.network.cut()
+  await cluster.advance(250)
+  delayFrames(cluster)
+  await cluster.until(cluster.client().quota('q').resume())
+  t.ok(other.peek() > 0, 'the welcome has not arrived')
+  t.same(await cluster.until(other.take(100, { timeout: '10s' })), { taken: 100, how: 'exact' })
+})
 
 claim('tokens that were granted just before a pause are not spent after it', async (t, cluster) => {
   const { quota } = await setUp(cluster, PLENTY)
