@@ -1,6 +1,7 @@
 /** The main module of every test process: runs the test files in its arguments one after another, and prints TAP. */
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { reportCpuTime } from './cpu.js'
 import { compiled, isQuick } from './files.js'
 import { FILE_COMMENT } from './tally.js'
 
@@ -11,6 +12,8 @@ process.argv.splice(1, Number.POSITIVE_INFINITY, resolve(compiled(files[0]!)))
 delete process.env.NODE_V8_COVERAGE
 // biome-ignore lint/style/noRestrictedImports: the loader compares nothing, and each test imports #tap itself.
 const { default: t } = await import('tap')
+let loadingFile = 'test/runner/load.ts'
+reportCpuTime(t, () => loadingFile)
 
 async function load(): Promise<void> {
   const cutShort = () => {
@@ -19,6 +22,7 @@ async function load(): Promise<void> {
   }
   process.once('exit', cutShort)
   for (const file of files) {
+    loadingFile = file
     t.comment(FILE_COMMENT + file)
     await import(pathToFileURL(compiled(file)).href).catch((error) => t.error(error))
   }

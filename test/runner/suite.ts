@@ -1,5 +1,6 @@
 /** Runs test files, prints a line for each process, and ends with the skips, the failures and the totals. */
 import { mkdirSync, writeFileSync } from 'node:fs'
+import { describeTotalTime, reportedCpuSeconds } from './cpu.js'
 import { type Job, plan, schedule } from './plan.js'
 import { runJob } from './process.js'
 import { formatCounts, formatProblems, type Tally, tallyOutput } from './tally.js'
@@ -19,7 +20,7 @@ const PROGRESS_MS = 60_000
 const MACHINE_LIMIT =
   /\b(?:root|Linux|Node \d+|loopback address|namespaces?(?! need iproute2)|cannot (?:add|set|trace|be mounted))\b|\/proc/
 
-const secondsSince = (startMs: number): string => `${((performance.now() - startMs) / 1_000).toFixed(1)} s`
+const formatSeconds = (seconds: number): string => `${seconds.toFixed(1)} s`.padStart(8)
 export const hasFailed = ({ failures }: Tally): boolean => failures.length > 0
 
 async function runAndPrint(job: Job, { env, requirePrograms }: SuiteOptions): Promise<Tally[]> {
@@ -32,9 +33,10 @@ async function runAndPrint(job: Job, { env, requirePrograms }: SuiteOptions): Pr
     for (const { test, reason } of skips)
       if (!MACHINE_LIMIT.test(reason)) failures.push([`${test}: skipped: ${reason}`])
   const name = job.files.length === 1 ? job.files[0] : job.name
-  const line = `${secondsSince(startMs).padStart(8)}  ${name}: ${formatCounts(tallies)}`
+  const elapsed = formatSeconds((performance.now() - startMs) / 1_000)
+  const line = `${elapsed}, CPU${formatSeconds(reportedCpuSeconds(output.stdout))}  ${name}: ${formatCounts(tallies)}`
   console.log(tallies.some(hasFailed) ? `not ok ${line}; see ${log}` : `ok     ${line}`)
-  for (const [, seeds] of output.stdout.matchAll(/^ *# (seeds run: .*)/gm)) console.log(`${' '.repeat(19)}${seeds}`)
+  for (const [, seeds] of output.stdout.matchAll(/^ *# (seeds run: .*)/gm)) console.log(`${' '.repeat(32)}${seeds}`)
   return tallies
 }
 
@@ -59,7 +61,7 @@ export async function runSuite(files: readonly string[], options: SuiteOptions):
 export function printSummary(title: string, tallies: readonly Tally[], env: NodeJS.ProcessEnv): void {
   const variables = ['TEST_SEED', 'TEST_EFFORT'].map((name) => (env[name] ? `${name}=${env[name]} ` : '')).join('')
   for (const line of formatProblems(tallies, (file) => `${variables}npm test -- ${file}`)) console.log(line)
-  console.log(`time: ${secondsSince(0)}`)
+  console.log(`time: ${describeTotalTime()}`)
   console.log(`${title}: ${formatCounts(tallies)}`)
 }
 

@@ -1,0 +1,53 @@
+/** Measures the CPU time of a test process and of its top-level tests, and reports it in TAP comments. */
+import { readFileSync } from 'node:fs'
+import type { Test } from '#tap'
+
+/** The unit of the times in /proc, on every Linux. */
+const TICKS_PER_SECOND = 100
+/** The report omits cheaper tests. */
+const REPORTED_SECONDS_MIN = 0.05
+
+/** The CPU time of this process and, on Linux, of the descendants that have exited and were waited for. */
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage()
+  const own = (user + system) / 1e6
+  if (process.platform !== 'linux') return own
+  // The command's name may contain spaces. The fields cutime and cstime are the 14th and 15th after it.
+  const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)!.split(' ')
+  return own + (Number(fields[13]) + Number(fields[14])) / TICKS_PER_SECOND
+}
+
+/** At exit, prints the total and then the tests, the most expensive first. `loadingFile` names a new test's file. */
+export function reportCpuTime(root: Test, loadingFile: () => string): void {
+  const tests = new Map<object, { readonly name: string; seconds: number }>()
+  let running = { seconds: 0 }
+  let chargedSeconds = 0
+  // A test is charged until the next one starts, because its servers exit in its teardown.
+  const charge = () => {
+    const seconds = cpuSeconds()
+    running.seconds += seconds - chargedSeconds
+    chargedSeconds = seconds
+  }
+  root.on('subtestAdd', (test) => tests.set(test, { name: `${loadingFile()}: ${test.name}`, seconds: 0 }))
+  root.on('subtestStart', (test) => {
+    charge()
+    running = tests.get(test) ?? running
+  })
+  process.once('exit', () => {
+    charge()
+    const lines = [...tests.values()]
+      .filter(({ seconds }) => seconds >= REPORTED_SECONDS_MIN)
+      .sort((a, b) => b.seconds - a.seconds)
+      .map(({ name, seconds }) => `# CPU ${seconds.toFixed(2)} s: ${name}`)
+    console.log([`# total CPU ${chargedSeconds.toFixed(2)} s`, ...lines].join('\n'))
+  })
+}
+
+/** The total that a process reported, or 0 if it was killed first. */
+export const reportedCpuSeconds = (stdout: string): number => Number(/^# total CPU (\S+) s$/m.exec(stdout)?.[1] ?? 0)
+
+/** The elapsed time and the CPU time of this process, with its finished jobs. */
+export function describeTotalTime(): string {
+  const cpu = process.platform === 'linux' ? ` (CPU ${cpuSeconds().toFixed(1)} s)` : ''
+  return `${process.uptime().toFixed(1)} s${cpu}`
+}
