@@ -4,11 +4,13 @@ import { join, posix } from 'node:path'
 
 export const ROOT = join(import.meta.dirname, '..')
 
+/** @param {string} workspace */
 export const manifestOf = (workspace) => JSON.parse(readFileSync(join(ROOT, workspace, 'package.json'), 'utf8'))
 
 /**
  * The entry points that a workspace exports. Each has a `specifier` (`@leasehold/client/fence`), and the `path` of its
  * module below `dist`, without the extension (`fence/index`).
+ * @param {string} workspace
  */
 export function entriesOf(workspace) {
   const { name, exports } = manifestOf(workspace)
@@ -18,4 +20,5 @@ export function entriesOf(workspace) {
   })
 }
 
+/** @param {string} workspace */
 export const compiled = (workspace, path = '') => join(ROOT, workspace, 'dist', path)

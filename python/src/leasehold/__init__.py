@@ -16,7 +16,7 @@ from .quota_settings import Plan, QuotaSettings
 from .run_once import RunResult
 from .shards import Shard, ShardWorker
 
-__version__ = "0.4.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "Admission",

@@ -1,0 +1,42 @@
+/** The copies of the version. Its source is the root package.json. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { manifestOf, ROOT } from './workspaces.mjs'
+
+/** In the name of a release file or an image. */
+const IN_EXAMPLES = /(?<=\bleasehold(?:-client|-server|-chart)?[-:])\d+\.\d+\.\d+/g
+const IN_MANIFESTS = /(?<="name": "(?:leasehold|@leasehold\/\w+)",\s+"version": ")[^"]+/g
+
+/**
+ * Rejects prereleases, which npm and Python spell differently.
+ * @param {string} version
+ */
+export function checkVersion(version) {
+  if (!/^\d+\.\d+\.\d+$/.test(version))
+    throw new Error(`cannot use version "${version}": it must be MAJOR.MINOR.PATCH, without a prerelease suffix`)
+}
+
+/**
+ * The files that have another version than `version`, each with its corrected text.
+ * @param {string} version
+ * @returns {{ path: string, text: string }[]}
+ */
+export function outdatedCopies(version) {
+  const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`)
+  const pages = docs.filter((path) => path.endsWith('.md') && path !== 'docs/operations/upgrades.md')
+  /** @type {string[]} */
+  const workspaces = manifestOf('.').workspaces
+  const copies = [
+    { paths: ['package-lock.json', ...workspaces.map((name) => `${name}/package.json`)], pattern: IN_MANIFESTS },
+    { paths: ['python/src/leasehold/__init__.py'], pattern: /(?<=^__version__ = ")[^"]+/gm },
+    { paths: ['deploy/helm/leasehold/Chart.yaml'], pattern: /(?<=^(?:version|appVersion): ).+/gm },
+    { paths: ['README.md', 'python/README.md', ...pages], pattern: IN_EXAMPLES },
+  ]
+  return copies.flatMap(({ paths, pattern }) =>
+    paths.flatMap((path) => {
+      const current = readFileSync(join(ROOT, path), 'utf8')
+      const text = current.replaceAll(pattern, version)
+      return text === current ? [] : { path, text }
+    }),
+  )
+}
