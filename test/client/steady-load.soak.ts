@@ -8,7 +8,7 @@ import { runInNewContext } from 'node:vm'
 import { type Client, createClient, LeaseholdError } from '@leasehold/client'
 import t from '#tap'
 import { MemoryCluster, virtualNetwork } from '../support/memory-cluster.js'
-import { type MemoryMember, type ProcessPorts, raftEngine } from '../support/memory-member.js'
+import { raftEngine } from '../support/memory-member.js'
 
 const RATE = Number(process.env.TEST_RATE ?? 500)
 const MINUTES = Number(process.env.TEST_MINUTES ?? 60)
@@ -25,7 +25,7 @@ setFlagsFromString('--expose-gc')
 const collectGarbage: () => void = runInNewContext('gc')
 
 t.setTimeout(3_600_000)
-const engine = (ports: ProcessPorts, member: MemoryMember) => raftEngine(ports, member, 1)
+const engine = raftEngine(1)
 const cluster = await new MemoryCluster({ engine, serve: true, replica: REPLICA }, virtualNetwork).start(1)
 const { state } = cluster.leader.replica
 const [client, owner] = [cluster.client(), cluster.client()]

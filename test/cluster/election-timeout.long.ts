@@ -3,27 +3,22 @@ import { OK } from '@leasehold/protocol'
 import { timeoutScaleOf } from '@leasehold/server/log'
 import { scaledPeerLimits } from '@leasehold/server/peers'
 import t, { type Test } from '#tap'
-import { Cluster } from '../etcd/support/cluster.js'
-import { ModelCluster } from '../etcd/support/model-cluster.js'
+import { EngineCluster } from '../etcd/support/cluster.js'
 import { acquire } from '../replica/support/commands.js'
 import { raftEngine } from '../support/memory-member.js'
 
 const ROUND_TRIP_MS = 80
 
 /** Starts one member per timeout. */
-async function start(t: Test, engine: 'raft' | 'etcd', timeoutsMs: readonly number[]): Promise<Cluster> {
-  const cluster: Cluster =
-    engine === 'etcd'
-      ? new ModelCluster()
-      : new Cluster({
-          engine: (ports, member) => raftEngine(ports, member, 3, timeoutsMs[cluster.members.indexOf(member)]),
-        })
+async function start(t: Test, engine: 'raft' | 'etcd', timeoutsMs: readonly number[]): Promise<EngineCluster> {
+  const cluster = new EngineCluster()
   t.teardown(() => cluster.close())
   const { settings } = cluster.network
   settings.delayMs = { usual: ROUND_TRIP_MS / 2, most: 0.75 * ROUND_TRIP_MS }
   settings.silenceMsMax = scaledPeerLimits(timeoutScaleOf(Math.max(...timeoutsMs))).silenceMsMax
   for (const electionTimeoutMs of timeoutsMs) {
-    if (cluster instanceof ModelCluster) cluster.setup = { electionTimeoutMs }
+    if (engine === 'raft') cluster.engine = raftEngine(3, electionTimeoutMs)
+    else cluster.setup = { electionTimeoutMs }
     cluster.add().launch()
   }
   await cluster.settled()

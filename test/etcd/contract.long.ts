@@ -14,9 +14,10 @@ import {
 } from '@leasehold/server/ports'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
+import type { MemoryMember } from '../support/memory-member.js'
 import { SEED } from '../support/seed.js'
 import { EtcdModel } from './model/index.js'
-import { Cluster, type Member } from './support/cluster.js'
+import { EngineCluster } from './support/cluster.js'
 import { SHORT_TAIL, testContract } from './support/contract.js'
 import { etcdEngine, FREQUENT_SNAPSHOTS } from './support/engines.js'
 
@@ -24,34 +25,29 @@ const skip = etcdMissing()
 const TRANSACTIONS = 400
 
 /** Virtual time is paused while a transaction is in flight, so a slow machine causes no timeouts. */
-class RealEtcdCluster extends Cluster {
-  readonly cutOff: Set<Member>
-
-  constructor(endpoints: readonly string[], prefix: string) {
-    const [inFlight, cutOff] = [new Set<Promise<unknown>>(), new Set<Member>()]
-    super({
-      replica: SHORT_TAIL,
-      async beforeStep() {
-        // Lets watch events arrive.
-        await sleep(1)
-        await Promise.allSettled(inFlight)
-      },
-      engine(ports, member) {
-        const etcd = new GrpcEtcd({ endpoints })
-        const [transact, watch] = [etcd.transact.bind(etcd), etcd.watch.bind(etcd)]
-        etcd.transact = (transaction) => {
-          if (cutOff.has(member)) return Promise.reject(new EtcdError('unavailable', 'cut off'))
-          const call = transact(transaction).finally(() => inFlight.delete(call))
-          inFlight.add(call)
-          return call
-        }
-        etcd.watch = (range, revision, { puts, ended }) =>
-          watch(range, revision, { puts: (...events) => cutOff.has(member) || puts(...events), ended })
-        return etcdEngine(ports, etcd, { prefix, limits: FREQUENT_SNAPSHOTS })
-      },
-    })
-    this.cutOff = cutOff
-  }
+function onRealEtcd(endpoints: readonly string[], prefix: string, cutOff: ReadonlySet<MemoryMember>): EngineCluster {
+  const inFlight = new Set<Promise<unknown>>()
+  return new EngineCluster({
+    replica: SHORT_TAIL,
+    async beforeStep() {
+      // Lets watch events arrive.
+      await sleep(1)
+      await Promise.allSettled(inFlight)
+    },
+    engine(ports, member) {
+      const etcd = new GrpcEtcd({ endpoints })
+      const [transact, watch] = [etcd.transact.bind(etcd), etcd.watch.bind(etcd)]
+      etcd.transact = (transaction) => {
+        if (cutOff.has(member)) return Promise.reject(new EtcdError('unavailable', 'cut off'))
+        const call = transact(transaction).finally(() => inFlight.delete(call))
+        inFlight.add(call)
+        return call
+      }
+      etcd.watch = (range, revision, { puts, ended }) =>
+        watch(range, revision, { puts: (...events) => cutOff.has(member) || puts(...events), ended })
+      return etcdEngine(ports, etcd, { prefix, limits: FREQUENT_SNAPSHOTS })
+    },
+  })
 }
 
 async function startEtcd(t: { teardown(task: () => Promise<void>): void }): Promise<readonly string[]> {
@@ -62,12 +58,13 @@ async function startEtcd(t: { teardown(task: () => Promise<void>): void }): Prom
 
 t.test('real etcd', { skip }, async (t) => {
   const endpoints = await startEtcd(t)
+  const cutOff = new Set<MemoryMember>()
   let clusters = 0
   await testContract(t, {
-    create: () => new RealEtcdCluster(endpoints, `/contract-${++clusters}/`),
-    cutOff(cluster, member) {
+    create: () => onRealEtcd(endpoints, `/contract-${++clusters}/`, cutOff),
+    cutOff(_cluster, member) {
       member.isolate()
-      cluster.cutOff.add(member)
+      cutOff.add(member)
     },
   })
 })

@@ -2,7 +2,7 @@
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { type EndpointReport, EtcdError } from '@leasehold/server/ports'
 import t from '#tap'
-import { onModel } from './support/model-cluster.js'
+import { onModel } from './support/cluster.js'
 
 const UNTIL_CHECKED_MS = ETCD_LIMITS.endpointCheckMs + 100
 

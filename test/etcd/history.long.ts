@@ -10,9 +10,9 @@ import { decodeHistoryMessage, encodeHistoryMessage, HISTORY_MESSAGE } from '#se
 import t, { type Test } from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import { inProcess, scratch, serving } from '../support/process.js'
-import { acquireMany, type Member } from './support/cluster.js'
+import { type EngineCluster, KEYS, onModel } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
+import { acquireMany, type Member } from './support/member.js'
 
 const start = (t: Test, count: number) => onModel(t, count, { limits: { ...FREQUENT_SNAPSHOTS, snapshotEvents: 5 } })
 
@@ -44,7 +44,7 @@ async function assertComplete(t: Test, member: Member, names: readonly string[])
 }
 
 /** Lets `deliver` decide which history messages the processes that start from now on send. */
-function filterSent(cluster: ModelCluster, deliver: (kind: number) => boolean, linkFormat = 5): void {
+function filterSent(cluster: EngineCluster, deliver: (kind: number) => boolean, linkFormat = 5): void {
   const { network } = cluster
   const create = network.transport.bind(network)
   network.transport = (...args) => {

@@ -2,9 +2,9 @@
 import type { Transaction } from '@leasehold/server/ports'
 import t, { type Test } from '#tap'
 import { acquire, history } from '../replica/support/commands.js'
-import type { Member } from './support/cluster.js'
+import { type EngineCluster, KEYS } from './support/cluster.js'
 import { allKeys, beforeImport, IMPORT, launch, outcomeOf, stateOf } from './support/import.js'
-import { KEYS, type ModelCluster } from './support/model-cluster.js'
+import type { Member } from './support/member.js'
 
 const NAMES = ['a', 'b', 'c']
 
@@ -22,7 +22,7 @@ const original = await (async () => {
 })()
 
 interface Crash {
-  readonly cluster: ModelCluster
+  readonly cluster: EngineCluster
   readonly server: Member
   /** The write that the process was about to make. */
   readonly step: string

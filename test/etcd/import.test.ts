@@ -9,15 +9,15 @@ import t, { type Test } from '#tap'
 import { acquire, history } from '../replica/support/commands.js'
 import { virtualNetwork } from '../support/memory-cluster.js'
 import { raftEngine } from '../support/memory-member.js'
-import { acquireMany, type Member } from './support/cluster.js'
+import { EngineCluster, KEYS, touches } from './support/cluster.js'
 import { allKeys, beforeImport, IMPORT, launch, outcomeOf, stateOf } from './support/import.js'
-import { KEYS, ModelCluster, touches } from './support/model-cluster.js'
+import { acquireMany, type Member } from './support/member.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
 const NOTHING_MOVED = 'Nothing was moved: the server still starts without --etcd$'
 
 /** A stopped server that holds `lease`. */
-async function stoppedServer(t: Test): Promise<{ cluster: ModelCluster; server: Member }> {
+async function stoppedServer(t: Test): Promise<{ cluster: EngineCluster; server: Member }> {
   const { cluster, server } = await beforeImport(t)
   await outcomeOf(server, null)
   await server.acquire('lease')
@@ -35,7 +35,7 @@ async function assertRejected(t: Test, server: Member, reason: string, setup = {
 
 /** Kills an import when it is about to write a key that starts with `key`. */
 async function interrupt(server: Member, key: string): Promise<void> {
-  const cluster = server.cluster as ModelCluster
+  const { cluster } = server
   const held = cluster.hold(launch(server, IMPORT), touches('put', { key }))
   await cluster.waitFor(`it writes ${key}`, () => held.count > 0)
   server.kill()
@@ -153,7 +153,7 @@ t.test('a server that crashed in elections continues above their terms', async (
 
 t.test('a server whose format is held is rejected, and its directory stays as it was', async (t) => {
   const holdFormat = ETCD_IMPORT_FORMAT - 1
-  const cluster = new ModelCluster({}, { holdFormat })
+  const cluster = new EngineCluster({ replica: { holdFormat } })
   t.teardown(() => cluster.close())
   const server = cluster.add()
   await outcomeOf(server, null)
@@ -167,7 +167,7 @@ t.test('a server whose format is held is rejected, and its directory stays as it
 
 t.test('an older version cannot open a marked directory, although the new format was only in its log', async (t) => {
   const replica: { holdFormat?: number } = { holdFormat: ETCD_IMPORT_FORMAT - 1 }
-  const cluster = new ModelCluster({}, replica)
+  const cluster = new EngineCluster({ replica })
   t.teardown(() => cluster.close())
   const server = cluster.add()
   await outcomeOf(server, null)
@@ -181,11 +181,11 @@ t.test('an older version cannot open a marked directory, although the new format
   await t.rejects(openAsOlder(), { code: 'NEWER_VERSION' })
 })
 
-async function onRaft(t: Test, voters: number): Promise<{ cluster: ModelCluster; restart(): Promise<void> }> {
-  const cluster = new ModelCluster()
+async function onRaft(t: Test, voters: number): Promise<{ cluster: EngineCluster; restart(): Promise<void> }> {
+  const cluster = new EngineCluster()
   t.teardown(() => cluster.close())
   const useRaft = (): void => {
-    cluster.raft = (ports, member) => raftEngine(ports, member, voters)
+    cluster.engine = raftEngine(voters)
   }
   useRaft()
   await cluster.start(voters)

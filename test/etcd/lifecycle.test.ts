@@ -6,38 +6,38 @@ import t, { containing, type Test } from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import { virtualNetwork } from '../support/memory-cluster.js'
 import { raftEngine } from '../support/memory-member.js'
-import { acquireMany, Cluster, type Member } from './support/cluster.js'
+import { EngineCluster, KEYS, onModel, touches } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS, standaloneEngine } from './support/engines.js'
 import { outcomeOf } from './support/import.js'
-import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
+import { acquireMany, type Member } from './support/member.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
 const HALTED = /the cluster is halted.*If the cluster runs on another etcd.*recover quorum/
 const votersOf = (member: Member): string[] => member.replica.state.configuration!.voters.map(memberOf).sort()
-const everything = (cluster: ModelCluster): unknown => cluster.etcd.get({ key: '/', end: '0' })
+const everything = (cluster: EngineCluster): unknown => cluster.etcd.get({ key: '/', end: '0' })
 
-function launchOn(cluster: Cluster, disk: MemoryDisk, name?: string): Member {
+function launchOn(cluster: EngineCluster, disk: MemoryDisk, name?: string): Member {
   const member = cluster.add(name)
   member.disk = disk
   return member.launch()
 }
 
 /** Starts a second process under a member's name. */
-function launchTwin(cluster: Cluster, name: string): Member {
+function launchTwin(cluster: EngineCluster, name: string): Member {
   const twin = cluster.add(name)
   twin.network = virtualNetwork(cluster)
   return twin.launch()
 }
 
 /** A Raft cluster of one member. */
-async function onRaft(t: Test): Promise<Cluster> {
-  const cluster = new Cluster({ engine: (ports, member) => raftEngine(ports, member, 1) })
+async function onRaft(t: Test): Promise<EngineCluster> {
+  const cluster = new EngineCluster({ engine: raftEngine(1) })
   t.teardown(() => cluster.close())
   return cluster.start(1)
 }
 
 /** What the documentation tells an operator to do after a halt. */
-async function resume(cluster: ModelCluster, from: Member): Promise<void> {
+async function resume(cluster: EngineCluster, from: Member): Promise<void> {
   await recoverQuorum(from)
   await from.start()
   for (const member of cluster.members) if (member !== from) member.wipe().launch()
@@ -378,7 +378,7 @@ t.test('a directory is rejected by the other engine, and by another cluster', as
   t.match(warnings, /does not hold cluster \w+ under \/second\/: check --etcd-prefix/)
   t.notMatch(warnings, /rejoin/)
   t.notOk(cluster.read('/second/control/leader')!.halted)
-  const standalone = new Cluster({ engine: standaloneEngine })
+  const standalone = new EngineCluster({ engine: standaloneEngine })
   t.match(await launchOn(standalone, onEtcdBefore.disk).exited(), /belongs to a cluster on etcd/)
 })
 

@@ -6,22 +6,22 @@ import t from '#tap'
 import { acquire, release } from '../replica/support/commands.js'
 import { detailOf, tokenOf } from '../support/replies.js'
 import { type Fate, NO_FAULTS } from './model/index.js'
-import { acquireMany, type Member } from './support/cluster.js'
+import { type EngineCluster, KEYS, onModel, touches } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
+import { acquireMany, type Member } from './support/member.js'
 
 const appends = touches('put', KEYS.log)
-const termOf = (cluster: ModelCluster): number => cluster.read(KEYS.leader)!.term
+const termOf = (cluster: EngineCluster): number => cluster.read(KEYS.leader)!.term
 
 /** Collects the keys that are put from now on. */
-function recordPuts(cluster: ModelCluster): string[] {
+function recordPuts(cluster: EngineCluster): string[] {
   const keys: string[] = []
   cluster.etcd.committed = ({ puts }) => keys.push(...puts.map(({ key }) => key))
   return keys
 }
 
 /** Acquires leases until `count` more snapshots have taken effect. Returns their names. */
-async function writeSnapshots(cluster: ModelCluster, count: number): Promise<string[]> {
+async function writeSnapshots(cluster: EngineCluster, count: number): Promise<string[]> {
   const names: string[] = []
   for (let written = 0; written < count; written++) {
     const before = cluster.read(KEYS.snapshot)?.index

@@ -6,16 +6,16 @@ import t from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import { tokenOf } from '../support/replies.js'
 import type { EtcdModel } from './model/index.js'
-import { acquireMany } from './support/cluster.js'
+import { type EngineCluster, KEYS, onModel } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { beforeImport, IMPORT, launch, outcomeOf } from './support/import.js'
-import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
+import { acquireMany } from './support/member.js'
 import { recoverQuorum } from './support/restore.js'
 
 const WAIT_MS = 3_500
 
 function recoverEtcd(
-  cluster: ModelCluster,
+  cluster: EngineCluster,
   nodes: readonly EtcdModel[] = cluster.nodes,
   without: readonly string[] = [],
 ): Promise<MoveReport | null> {
@@ -77,7 +77,7 @@ for (const [lag, missed] of [
   })
 
 /** The copy lacks a grant that only the leader has. Both members are stopped. */
-async function lossyMove(cluster: ModelCluster) {
+async function lossyMove(cluster: EngineCluster) {
   const [{ leader }, [lagging]] = [cluster, cluster.followers]
   lagging.kill()
   const saved = cluster.etcd.save()

@@ -3,8 +3,8 @@
 import { LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import t from '#tap'
-import type { Member } from './support/cluster.js'
-import { KEYS, ModelCluster, onModel, touches } from './support/model-cluster.js'
+import { EngineCluster, KEYS, onModel, touches } from './support/cluster.js'
+import type { Member } from './support/member.js'
 
 t.test('a member that is removed before it has seen its registration exits instead of hanging', async (t) => {
   const cluster = await onModel(t, 1)
@@ -75,7 +75,7 @@ t.test('the name of a stopped member is taken without a challenge', async (t) =>
 })
 
 t.test('a stopped member that holds the format keeps holding it', async (t) => {
-  const cluster = new ModelCluster({}, { holdFormat: 4 })
+  const cluster = new EngineCluster({ replica: { holdFormat: 4 } })
   t.teardown(() => cluster.close())
   await cluster.start(1)
   const holder = cluster.leader

@@ -9,8 +9,8 @@ import t from '#tap'
 import { acquire, release, renew, request } from '../replica/support/commands.js'
 import { virtualNetwork } from '../support/memory-cluster.js'
 import { tokenOf } from '../support/replies.js'
-import type { Member } from './support/cluster.js'
-import { ModelCluster, onModel } from './support/model-cluster.js'
+import { EngineCluster, onModel } from './support/cluster.js'
+import type { Member } from './support/member.js'
 import { Holder, inSpell, isReplaced, LATENCY_MS, slowDown, termOf, timeUntil } from './support/slow.js'
 
 t.test('a leader is replaced within a second again once a spell has passed', async (t) => {
@@ -152,7 +152,7 @@ t.test('an offer can be claimed during a spell, and has its usual time afterward
 })
 
 t.test('offers are not extended while format 4 is held', async (t) => {
-  const cluster = new ModelCluster({}, { holdFormat: 4 })
+  const cluster = new EngineCluster({ replica: { holdFormat: 4 } })
   t.teardown(() => cluster.close())
   await cluster.start(1)
   await inSpell(cluster)

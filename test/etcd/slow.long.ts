@@ -1,6 +1,6 @@
 /** Sweeps etcd's latency in virtual time: how high, how sudden, for which requests, and with how many members. */
 import t from '#tap'
-import { onModel } from './support/model-cluster.js'
+import { onModel } from './support/cluster.js'
 import { Holder, SLOWNESS, slowDown, termOf } from './support/slow.js'
 
 const STEP_MS = 200

@@ -1,7 +1,7 @@
 /** The etcd engine tells a slow etcd from a leader that is cut off. slow.long.ts sweeps latencies. */
 import t from '#tap'
 import { acquire } from '../replica/support/commands.js'
-import { onModel } from './support/model-cluster.js'
+import { onModel } from './support/cluster.js'
 import { Holder, isReplaced, LATENCY_MS, slowDown, termOf, timeUntil } from './support/slow.js'
 
 for (const what of ['all', 'writes'] as const)

@@ -5,8 +5,8 @@ import { checkSpace, ETCD_LIMITS, EtcdSession } from '@leasehold/server/etcd'
 import { silent } from '@leasehold/server/ports'
 import { diskError } from '@leasehold/server/storage'
 import t from '#tap'
+import { type EngineCluster, KEYS, onModel } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 
 t.test('a cluster that has stopped writing resumes, although etcd updates its size only after a write', async (t) => {
   const cluster = await onModel(t, 1, { quotaBytes: 1_000_000 })
@@ -47,7 +47,7 @@ const UNTIL_READ_MS = ETCD_LIMITS.spacePollMs + 100
 const UNTIL_UNKNOWN_MS = ETCD_LIMITS.sizeAgeMsMax + 100
 const UNMANAGED = 'cannot manage the space in etcd'
 
-function freeSpace({ etcd }: ModelCluster): void {
+function freeSpace({ etcd }: EngineCluster): void {
   etcd.delete({ key: '/other' })
   etcd.compact()
 }
@@ -279,7 +279,7 @@ const SOON = { compactionPollMs: 100, uncompactedMsMax: 2_000, uncompactedRevisi
 const WARNING = 'nothing compacts etcd'
 
 /** Another program writes 20 revisions every 100 ms. */
-async function write(cluster: ModelCluster, ms: number, bytes = 1, afterStep = () => {}): Promise<void> {
+async function write(cluster: EngineCluster, ms: number, bytes = 1, afterStep = () => {}): Promise<void> {
   for (let leftMs = ms; leftMs > 0; leftMs -= 100) {
     for (let count = 0; count < 20; count++) cluster.etcd.put('/other', new Uint8Array(bytes))
     afterStep()

@@ -1,21 +1,21 @@
 /** Endpoints that belong to another etcd, and stale reads, on the model. Neither may fork or halt a healthy cluster. */
 import t from '#tap'
 import type { EtcdModel, SavedEtcd } from './model/index.js'
-import { acquireMany, type Member } from './support/cluster.js'
+import { type EngineCluster, KEYS, onModel } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
+import { acquireMany, type Member } from './support/member.js'
 import { restoredFrom } from './support/restore.js'
 
 /** Longer than all endpoints must agree before a member gives up. */
 const LONG_MS = 8_000
 
-function copyOf(cluster: ModelCluster, clusterId: string): EtcdModel {
+function copyOf(cluster: EngineCluster, clusterId: string): EtcdModel {
   const copy = cluster.createEtcd(clusterId)
   copy.restore(cluster.etcd.save())
   return copy
 }
 
-const STRAYS: Record<string, (cluster: ModelCluster) => EtcdModel> = {
+const STRAYS: Record<string, (cluster: EngineCluster) => EtcdModel> = {
   'an empty etcd': (cluster) => cluster.createEtcd('beef'),
   'an empty etcd with the same id': (cluster) => cluster.createEtcd(cluster.etcd.clusterId),
   'a restored copy': (cluster) => copyOf(cluster, 'beef'),
@@ -134,7 +134,7 @@ t.test('an empty member joins neither of two clusters that its endpoints hold', 
 })
 
 /** Answers the member's read with this `number`, counted from now, from an old state. */
-function answerOnce(cluster: ModelCluster, member: Member, old: SavedEtcd, number: number): { done: boolean } {
+function answerOnce(cluster: EngineCluster, member: Member, old: SavedEtcd, number: number): { done: boolean } {
   const state = { done: false }
   let left = number
   cluster.etcd.staleRead = (_, client) => {

@@ -2,8 +2,8 @@
 import type { Client } from '@leasehold/client'
 import type { ChainedEvent } from '@leasehold/protocol'
 import t from '#tap'
-import type { Member } from './support/cluster.js'
 import { beforeImport, IMPORT, outcomeOf } from './support/import.js'
+import type { Member } from './support/member.js'
 import { restoredFrom } from './support/restore.js'
 
 const DAY_MS = 86_400_000

@@ -2,9 +2,9 @@
 import { chainedFromFields, ERRORS, OP } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { Peer } from '../support/pair.js'
-import { acquireMany } from './support/cluster.js'
+import { onModel } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { onModel } from './support/model-cluster.js'
+import { acquireMany } from './support/member.js'
 
 /** Opens watch 1 on a follower, which then misses so many leases that it loads a snapshot. */
 async function watchAcrossSnapshot(t: Test, snapshotEvents: number) {

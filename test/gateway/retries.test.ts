@@ -235,7 +235,7 @@ t.test('an older format ignores the ID, and refunds each abandoned check', async
 
 for (const fault of ['paused', 'killed'] as const)
   t.test(`a gateway retries under load while the leader is ${fault}`, async (t) => {
-    const cluster = new MemoryCluster({ engine: (ports, member) => raftEngine(ports, member, 3) }, virtualNetwork)
+    const cluster = new MemoryCluster({ engine: raftEngine(3) }, virtualNetwork)
     const f = await Allowances.on(await cluster.start(3))
     await f.set(PLENTY)
     const { time, network, members, leader } = cluster

@@ -3,8 +3,7 @@ import { checkQuotaSpec, OP, TAKE, type TakeItem, USAGE_REVERSAL_FORMAT } from '
 import { CHANNEL } from '@leasehold/server/ports'
 import { createQuotas, QUOTA_LIMITS as L } from '@leasehold/server/quota'
 import t from '#tap'
-import { Cluster } from '../etcd/support/cluster.js'
-import { ModelCluster } from '../etcd/support/model-cluster.js'
+import { EngineCluster } from '../etcd/support/cluster.js'
 import { startCluster } from '../replica/support/cluster.js'
 import type { MemoryCluster, PeerNetwork } from '../support/memory-cluster.js'
 import { raftEngine } from '../support/memory-member.js'
@@ -146,9 +145,8 @@ for (const [kind, options] of Object.entries({
   })
 
 const ENGINES = {
-  Raft: (electionTimeoutMs: number) =>
-    new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3, electionTimeoutMs) }),
-  etcd: (electionTimeoutMs: number) => Object.assign(new ModelCluster(), { setup: { electionTimeoutMs } }),
+  Raft: (electionTimeoutMs: number) => new EngineCluster({ engine: raftEngine(3, electionTimeoutMs) }),
+  etcd: (electionTimeoutMs: number) => new EngineCluster({ setup: { electionTimeoutMs } }),
 }
 
 for (const [engine, create] of Object.entries(ENGINES))

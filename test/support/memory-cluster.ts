@@ -186,9 +186,8 @@ export function pause({ network, time }: MemoryCluster, { name, clock, clients }
 }
 
 /** Starts `count` members on Raft that serve clients, until the test ends. */
-export function startServing(t: Test, count = 3): Promise<MemoryCluster> {
-  const engine = (ports: ProcessPorts, member: MemoryMember): TestEngine => raftEngine(ports, member, count)
-  const cluster = new MemoryCluster({ engine, serve: true }, virtualNetwork)
+export function startServing(t: Test, count = 3, replica: Partial<ReplicaOptions> = {}): Promise<MemoryCluster> {
+  const cluster = new MemoryCluster({ engine: raftEngine(count), serve: true, replica }, virtualNetwork)
   t.teardown(() => {
     cluster.network.heal()
     return cluster.close()
@@ -198,8 +197,7 @@ export function startServing(t: Test, count = 3): Promise<MemoryCluster> {
 
 /** Starts a server without peers. No time passes. */
 export async function startStandalone(replica: Partial<ReplicaOptions> = {}): Promise<MemoryMember> {
-  const engine = (ports: ProcessPorts, member: MemoryMember): TestEngine => raftEngine(ports, member, 0)
-  const member = new MemoryCluster({ engine, replica }, virtualNetwork).add()
+  const member = new MemoryCluster({ engine: raftEngine(0), replica }, virtualNetwork).add()
   await member.start()
   return member
 }

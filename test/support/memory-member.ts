@@ -55,29 +55,28 @@ export interface TestEngine {
   release?(): void
 }
 
+export type CreateEngine = (ports: ProcessPorts, member: MemoryMember) => TestEngine
+
 /** Built-in Raft with the voters n1 to n`count`. With none, a server has no peers and stays at format 1. */
-export function raftEngine(
-  ports: ProcessPorts,
-  member: MemoryMember,
-  count: number,
-  electionTimeoutMs?: number,
-): TestEngine {
-  const { directoryId, seedPeers, version } = member
-  const names = Array.from({ length: count }, (_, at) => `n${at + 1}`)
-  const addresses = Object.fromEntries(names.map((name) => [peerIdOf(name, `d-${name}`), `${name}:1`]))
-  const configuration = { voters: Object.keys(addresses), outgoing: [], learners: [], addresses }
-  const first = count === 0 || seedPeers !== null ? null : bootstrapEntry(configuration)
-  const identity = { clusterId: 'cluster', memberId: member.name, directoryId }
-  return {
-    initialize: () => bootstrapDirectory(ports.disk, identity, first),
-    createLog: async (store, _machine, transport) =>
-      new version.RaftLog({
-        ...ports,
-        store,
-        electionTimeoutMs,
-        transport: count === 0 ? null : transport,
-        ...(seedPeers && { seedPeers }),
-      }),
+export function raftEngine(count: number, electionTimeoutMs?: number): CreateEngine {
+  return (ports, member) => {
+    const { directoryId, seedPeers, version } = member
+    const names = Array.from({ length: count }, (_, at) => `n${at + 1}`)
+    const addresses = Object.fromEntries(names.map((name) => [peerIdOf(name, `d-${name}`), `${name}:1`]))
+    const configuration = { voters: Object.keys(addresses), outgoing: [], learners: [], addresses }
+    const first = count === 0 || seedPeers !== null ? null : bootstrapEntry(configuration)
+    const identity = { clusterId: 'cluster', memberId: member.name, directoryId }
+    return {
+      initialize: () => bootstrapDirectory(ports.disk, identity, first),
+      createLog: async (store, _machine, transport) =>
+        new version.RaftLog({
+          ...ports,
+          store,
+          electionTimeoutMs,
+          transport: count === 0 ? null : transport,
+          ...(seedPeers && { seedPeers }),
+        }),
+    }
   }
 }
 

@@ -27,7 +27,7 @@ const STALL_MS = 150
 
 async function start(engineName: 'Raft' | 'etcd'): Promise<MemoryCluster> {
   const engine: MemoryClusterOptions['engine'] = (ports, member) => {
-    if (engineName === 'Raft') return raftEngine(ports, member, 3)
+    if (engineName === 'Raft') return raftEngine(3)(ports, member)
     const client = etcd.connect({ name: member.name, nodes: [etcd], deliver: (task) => ports.clock.run(task) })
     return etcdEngine(ports, client, { prefix: '/leasehold/' })
   }

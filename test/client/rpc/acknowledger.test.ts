@@ -2,18 +2,14 @@
 import type { Client } from '@leasehold/client'
 import { OK, OP, QUEUED } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
-import { MemoryCluster, virtualNetwork } from '../../support/memory-cluster.js'
-import { type MemoryMember, type ProcessPorts, raftEngine } from '../../support/memory-member.js'
+import { startServing } from '../../support/memory-cluster.js'
 import { failure } from '../support/assertions.js'
 import { error, FakeWorld, requestTokenOf } from '../support/fake.js'
 
 const HOUR = { ttl: '1h' } as const
 
 async function start(t: Test, members: number, holdFormat?: number) {
-  const engine = (ports: ProcessPorts, member: MemoryMember) => raftEngine(ports, member, members)
-  const replica = holdFormat === undefined ? {} : { holdFormat }
-  const cluster = await new MemoryCluster({ engine, serve: true, replica }, virtualNetwork).start(members)
-  t.teardown(() => cluster.close())
+  const cluster = await startServing(t, members, holdFormat === undefined ? {} : { holdFormat })
   const state = () => cluster.leader.replica.state
   /** Takes short locks, 10 at a time. Resolves with the highest number of records. */
   const lockMany = async (client: Client, count: number): Promise<number> => {

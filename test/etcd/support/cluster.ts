@@ -1,142 +1,59 @@
 /**
- * A `MemoryCluster` for comparing engines. It records what each log passes to its listener, and fails as soon as two
- * members apply different entries at one index. A fatal error ends the process, as on a real server.
+ * A `MemoryCluster` for testing engines, by default on the etcd model. It fails as soon as two members apply different
+ * entries at one index.
  */
-import { type Command, INTERNAL_OP, incarnation, OK, wallMs } from '@leasehold/protocol'
-import type { Draft, ReplicaEntry, ReplicatedLog } from '@leasehold/server/log'
-import { acquire } from '../../replica/support/commands.js'
+import { Keys } from '@leasehold/server/etcd'
+import type { KeyRange, Transaction } from '@leasehold/server/ports'
+import type { Test } from 'tap'
 import { MemoryCluster, type MemoryClusterOptions, virtualNetwork } from '../../support/memory-cluster.js'
-import { MemoryMember, type ProcessPorts, type TestEngine } from '../../support/memory-member.js'
-import { RecordingTelemetry } from '../../support/real.js'
-import { detailOf, tokenOf } from '../../support/replies.js'
+import type { CreateEngine, ProcessPorts, TestEngine } from '../../support/memory-member.js'
 import { SEED } from '../../support/seed.js'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
+import { EtcdModel, type ModelClient } from '../model/index.js'
+import { type EtcdSetup, etcdEngine } from './engines.js'
+import { type Applied, Member } from './member.js'
 
-export interface ClusterOptions extends Pick<MemoryClusterOptions, 'replica'> {
-  readonly engine: (ports: ProcessPorts, member: Member) => TestEngine
+export interface EngineClusterOptions extends Pick<MemoryClusterOptions, 'replica'> {
+  readonly engine?: CreateEngine
+  readonly setup?: Partial<EtcdSetup>
   /** Awaited before each step of virtual time, so that real I/O takes no virtual time. */
   readonly beforeStep?: () => Promise<void>
 }
 
-export type Applied = Pick<ReplicaEntry, 'index' | 'term' | 'timeMs' | 'member' | 'batch'> & { readonly body: string }
-
+export const KEYS = new Keys('/leasehold/')
 const STEP_MS = 10
-const HOUR_MS = 3_600_000
 
-export class Member extends MemoryMember {
-  declare readonly cluster: Cluster
-  /** A member that shares its name with another one needs a network of its own. */
-  declare network: VirtualNetwork
-  // These describe the current process, or the last one.
-  override telemetry = new RecordingTelemetry()
-  applied: Applied[] = []
-  leaderships: { term: number; baseMs: number }[] = []
-  /** Why the process exited, until a test asks with `exited`. */
-  failure: Error | null = null
-
-  get ready(): boolean {
-    return this.up && this.replica.unreadyCause === null
-  }
-
-  /** Starts a process, and does not wait for it. */
-  launch(): this {
-    this.telemetry = new RecordingTelemetry()
-    this.applied = []
-    this.leaderships = []
-    const starts = this.starts + 1
-    this.open().catch((error: Error) => this.starts === starts && this.state !== 'stopped' && this.onFatal(error))
-    return this
-  }
-
-  override async start(): Promise<void> {
-    this.launch()
-    await this.cluster.waitFor(`${this.name} is ready`, () => this.ready)
-  }
-
-  override async stop(): Promise<void> {
-    await super.stop()
-    this.kill()
-  }
-
-  /** SIGSTOP for `ms`. */
-  freeze(ms: number): void {
-    this.clock.stall(ms)
-    this.network.freeze(this.name)
-    this.cluster.time.after(ms, () => this.network.thaw(this.name))
-  }
-
-  /** Waits until the process fails, and returns the message. */
-  async exited(): Promise<string> {
-    await this.cluster.waitFor(`${this.name} exits`, () => this.failure !== null)
-    const { message } = this.failure!
-    this.failure = null
-    return message
-  }
-
-  logged(event: string): number {
-    return this.telemetry.logs.filter((line) => line.event === event).length
-  }
-
-  /** An entry to append directly to the log. `label` takes the place of its member. */
-  draft(label: string, commands: readonly Command[] = [{ op: INTERNAL_OP.noop }]): Draft {
-    const stamp = { timeMs: this.replica.state.timeMs, wallMs: wallMs(this.clock.wallMs()) }
-    return { ...stamp, member: label, incarnation: incarnation(0), batch: 0, commands }
-  }
-
-  /** Acquires a lease for an hour, and returns its token. */
-  async acquire(name: string): Promise<number> {
-    const reply = await this.call(acquire(name, 'h', { ttlMs: HOUR_MS }))
-    if (reply.code !== OK) throw new Error(`${this.name} did not grant ${name}: ${detailOf(reply)}`)
-    return tokenOf(reply)
-  }
-
-  /** Those of `names` that are held, in a linearizable read. */
-  async held(names: readonly string[]): Promise<string[]> {
-    await this.cluster.until(this.replica.readBarrier())
-    return names.filter((name) => this.replica.state.lease(name))
-  }
-
-  /** Records the entries and leaderships that `log` passes to its listener. */
-  record(log: ReplicatedLog, clusterId: string): ReplicatedLog {
-    const { applied, leaderships } = this
-    const start = log.start.bind(log)
-    log.start = (listener) => {
-      const [apply, onLeading] = [listener.apply.bind(listener), listener.onLeading.bind(listener)]
-      listener.apply = (entry) => {
-        const { index, term, timeMs, member, batch } = entry
-        applied.push({ index, term, timeMs, member, batch, body: Buffer.from(entry.body).toString('latin1') })
-        this.cluster.onApplied(clusterId, applied.at(-1)!)
-        apply(entry)
-      }
-      listener.onLeading = (term, baseMs) => {
-        leaderships.push({ term, baseMs })
-        onLeading(term, baseMs)
-      }
-      return start(listener)
-    }
-    return log
-  }
-
-  protected override onFatal(error: Error): void {
-    this.failure = error
-    this.kill()
-  }
-}
-
-export class Cluster extends MemoryCluster<VirtualNetwork, Member> {
+export class EngineCluster extends MemoryCluster<VirtualNetwork, Member> {
   /** Every entry that any member has applied, by cluster id and index. Clear it if the history is meant to fork. */
   readonly entries = new Map<string, Applied>()
-  readonly #beforeStep: ClusterOptions['beforeStep']
+  readonly etcd = new EtcdModel({ timers: this.time, random: this.random })
+  readonly #clients = new Map<Member, ModelClient>()
+  readonly #beforeStep: EngineClusterOptions['beforeStep']
 
-  constructor({ engine, beforeStep, ...options }: ClusterOptions) {
+  // These apply to processes that start from now on.
+  /** If null, they run on the etcd model, with `setup`. */
+  engine: CreateEngine | null
+  setup: Partial<EtcdSetup>
+  /** The etcd behind each endpoint. */
+  nodes: readonly EtcdModel[] = [this.etcd]
+
+  constructor({ engine, setup = {}, beforeStep, ...options }: EngineClusterOptions = {}) {
     const recorded = (ports: ProcessPorts, member: Member): TestEngine => {
-      const inner = engine(ports, member)
+      const inner = this.engine?.(ports, member) ?? this.#modelEngine(ports, member)
       const createLog: TestEngine['createLog'] = async (store, ...rest) =>
         member.record(await inner.createLog(store, ...rest), store.recovered.identity.clusterId)
       return { ...inner, createLog }
     }
     super({ ...options, engine: recorded, seed: SEED, stepMs: STEP_MS }, virtualNetwork)
+    this.engine = engine ?? null
+    this.setup = setup
     this.#beforeStep = beforeStep
+  }
+
+  #modelEngine(ports: ProcessPorts, member: Member): TestEngine {
+    const client = this.etcd.connect({ name: member.name, nodes: this.nodes, deliver: (task) => ports.clock.run(task) })
+    this.#clients.set(member, client)
+    return etcdEngine(ports, client, { prefix: KEYS.prefix, ...this.setup })
   }
 
   get leaders(): Member[] {
@@ -196,10 +113,39 @@ export class Cluster extends MemoryCluster<VirtualNetwork, Member> {
       this.fatals.push(new Error(`two members applied different entries at index ${entry.index}`))
   }
 
-  /** Kills all members. Throws if one has exited unexpectedly. */
+  /** Another etcd, which is empty. */
+  createEtcd(clusterId: string): EtcdModel {
+    return new EtcdModel({ timers: this.time, random: this.random, clusterId })
+  }
+
+  /** The etcd client of the member's current process. */
+  etcdClient(member: Member): ModelClient {
+    return this.#clients.get(member)!
+  }
+
+  /** The JSON value of a control key, or null. */
+  read<T = { index: number; term: number; folder: string; halted?: string }>(key: string): T | null {
+    const [found] = this.etcd.get({ key })
+    return found === undefined ? null : (JSON.parse(Buffer.from(found.value).toString()) as T)
+  }
+
+  /** Holds back the member's transactions that match, until `release` is called. */
+  hold(member: Member, matches: (transaction: Transaction) => boolean): { count: number; release: () => void } {
+    const held = { count: 0, release: () => {} }
+    const released = new Promise<void>((resolve) => (held.release = resolve))
+    this.etcdClient(member).intercept = (transaction) => {
+      if (!matches(transaction)) return 'normal'
+      held.count++
+      return released
+    }
+    return held
+  }
+
+  /** Kills all members. Throws if one has exited unexpectedly, or has sent the model an invalid request. */
   override async close(): Promise<void> {
     for (const member of this.members) if (member.state !== 'stopped') member.kill()
     if (this.failures.length > 0) throw new Error(`unexpected exits: ${this.failures}`)
+    if (this.etcd.invalidRequests.length > 0) throw new Error(`invalid requests: ${this.etcd.invalidRequests}`)
   }
 
   protected override createMember(name: string): Member {
@@ -207,9 +153,15 @@ export class Cluster extends MemoryCluster<VirtualNetwork, Member> {
   }
 }
 
-/** Acquires leases one after the other, so that each has an entry of its own. Returns their names. */
-export async function acquireMany(member: Member, prefix: string, count: number): Promise<string[]> {
-  const names = Array.from({ length: count }, (_, at) => `${prefix}-${at}`)
-  for (const name of names) await member.acquire(name)
-  return names
+/** Starts `count` members. The test fails if one of them exits unexpectedly. */
+export async function onModel(t: Test, count: number, setup: Partial<EtcdSetup> = {}): Promise<EngineCluster> {
+  const cluster = new EngineCluster({ setup })
+  t.teardown(() => cluster.close())
+  return count === 0 ? cluster : cluster.start(count)
 }
+
+/** Matches transactions that put or get a key that starts with `range.key`. */
+export const touches =
+  (kind: 'put' | 'get', range: KeyRange) =>
+  ({ success }: Transaction): boolean =>
+    success.some((operation) => operation.kind === kind && operation.key.startsWith(range.key))

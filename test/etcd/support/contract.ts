@@ -5,22 +5,23 @@ import { openStore } from '@leasehold/server/storage'
 import type { Test } from 'tap'
 import { acquire } from '../../replica/support/commands.js'
 import { tokenOf } from '../../support/replies.js'
-import { acquireMany, type Cluster, type Member } from './cluster.js'
+import type { EngineCluster } from './cluster.js'
+import { acquireMany, type Member } from './member.js'
 import { restoredFrom } from './restore.js'
 
-export interface EngineUnderTest<C extends Cluster = Cluster> {
+export interface EngineUnderTest {
   /** Creates a cluster for three members, which trims its log after a few dozen entries. */
-  create(): C
+  create(): EngineCluster
   /** Cuts a member off from whatever orders the log. */
-  cutOff(cluster: C, member: Member): void
+  cutOff(cluster: EngineCluster, member: Member): void
 }
 
-type Clause = (t: Test, cluster: Cluster, engine: EngineUnderTest) => Promise<void>
+type Clause = (t: Test, cluster: EngineCluster, engine: EngineUnderTest) => Promise<void>
 
 const isConsecutive = ({ applied }: Member): boolean =>
   applied.every(({ index }, at) => index === applied[0]!.index + at)
 
-async function assertHeldEverywhere(t: Test, cluster: Cluster, names: readonly string[]): Promise<void> {
+async function assertHeldEverywhere(t: Test, cluster: EngineCluster, names: readonly string[]): Promise<void> {
   for (const member of cluster.running) t.same(await member.held(names), names, `${member.name} has every lease`)
 }
 
@@ -175,7 +176,7 @@ const CLAUSES: Record<string, Clause> = {
   },
 }
 
-export async function testContract<C extends Cluster>(t: Test, engine: EngineUnderTest<C>): Promise<void> {
+export async function testContract(t: Test, engine: EngineUnderTest): Promise<void> {
   for (const [name, clause] of Object.entries(CLAUSES))
     await t.test(name, async (t) => {
       const cluster = engine.create()

@@ -1,16 +1,16 @@
 /** The command lines of an operator who moves a server to etcd, on the model. */
 import type { MemoryDisk } from '@leasehold/server/storage'
 import type { Test } from 'tap'
-import type { Member } from './cluster.js'
+import { type EngineCluster, onModel } from './cluster.js'
 import { type EtcdSetup, standaloneEngine } from './engines.js'
-import { type ModelCluster, onModel } from './model-cluster.js'
+import type { Member } from './member.js'
 
 export const IMPORT = { mayImport: true } as const
 
 /** Starts a process with these etcd settings, or with null without `--etcd`. */
 export function launch(member: Member, setup: Partial<EtcdSetup> | null): Member {
-  const cluster = member.cluster as ModelCluster
-  cluster.raft = setup === null ? standaloneEngine : null
+  const { cluster } = member
+  cluster.engine = setup === null ? standaloneEngine : null
   cluster.setup = setup ?? {}
   return member.launch()
 }
@@ -23,7 +23,7 @@ export async function outcomeOf(member: Member, setup: Partial<EtcdSetup> | null
 }
 
 /** An empty etcd, and a stopped member n1 with a copy of the directory, or an empty one. */
-export async function beforeImport(t: Test, disk?: MemoryDisk): Promise<{ cluster: ModelCluster; server: Member }> {
+export async function beforeImport(t: Test, disk?: MemoryDisk): Promise<{ cluster: EngineCluster; server: Member }> {
   const cluster = await onModel(t, 0)
   const server = cluster.add()
   if (disk !== undefined) server.disk = disk.copy({ unsynced: 'lost' })
@@ -35,4 +35,4 @@ export async function stateOf(disk: MemoryDisk): Promise<'unmarked' | 'importing
   return files.includes('on-etcd') ? 'done' : files.includes('import-target') ? 'importing' : 'unmarked'
 }
 
-export const allKeys = ({ etcd }: ModelCluster): unknown[] => etcd.get({ key: '/', end: '0' })
+export const allKeys = ({ etcd }: EngineCluster): unknown[] => etcd.get({ key: '/', end: '0' })

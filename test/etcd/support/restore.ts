@@ -1,7 +1,7 @@
 /** The operator's commands that create a new data directory: `restore` and `recover quorum`. */
 import { Machine } from '@leasehold/server/machine'
 import { backupBytes, MemoryDisk, recoverLostQuorum, restoreBackup } from '@leasehold/server/storage'
-import type { Member } from './cluster.js'
+import type { Member } from './member.js'
 
 const optionsFor = ({ cluster, clock }: Member, memberId: string) => {
   const id = Buffer.from(cluster.random.bytes(8)).toString('hex')

@@ -2,17 +2,17 @@
 import { FAILURE, OK } from '@leasehold/protocol'
 import { acquire, renew } from '../../replica/support/commands.js'
 import { tokenOf } from '../../support/replies.js'
-import type { Member } from './cluster.js'
-import { KEYS, type ModelCluster } from './model-cluster.js'
+import { type EngineCluster, KEYS } from './cluster.js'
+import type { Member } from './member.js'
 
 /** What is slow: every request and watch, only writes, or every request by a random share of the latency. */
 export const SLOWNESS = ['all', 'writes', 'jitter'] as const
 export type Slowness = (typeof SLOWNESS)[number]
 
-export const termOf = (cluster: ModelCluster): number => cluster.read(KEYS.leader)!.term
+export const termOf = (cluster: EngineCluster): number => cluster.read(KEYS.leader)!.term
 
 /** Sets the round-trip time of the running members. Call it again after one has started. */
-export function slowDown(cluster: ModelCluster, latencyMs: number, what: Slowness = 'all'): void {
+export function slowDown(cluster: EngineCluster, latencyMs: number, what: Slowness = 'all'): void {
   const oneWayMs = what === 'writes' ? 1 : Math.max(1, latencyMs / 2)
   cluster.etcd.faults.latencyMs = [what === 'jitter' ? oneWayMs / 4 : oneWayMs, oneWayMs]
   if (what !== 'writes') return
@@ -56,17 +56,17 @@ export class Holder {
 export const LATENCY_MS = 2_000
 
 /** The virtual time until the condition holds. */
-export async function timeUntil(cluster: ModelCluster, holds: () => boolean): Promise<number> {
+export async function timeUntil(cluster: EngineCluster, holds: () => boolean): Promise<number> {
   const startMs = cluster.time.nowMs
   while (!holds() && cluster.time.nowMs - startMs < 60_000) await cluster.advance(20)
   return cluster.time.nowMs - startMs
 }
 
 /** Starts a spell, and waits until the members have measured it. */
-export async function inSpell(cluster: ModelCluster): Promise<void> {
+export async function inSpell(cluster: EngineCluster): Promise<void> {
   slowDown(cluster, LATENCY_MS)
   await cluster.advance(2 * LATENCY_MS)
 }
 
-export const isReplaced = (cluster: ModelCluster, old: Member) => (): boolean =>
+export const isReplaced = (cluster: EngineCluster, old: Member) => (): boolean =>
   cluster.leaders.some((member) => member !== old)

@@ -1,21 +1,21 @@
 /** The space that usage takes over time: in memory, and in etcd, where takes are rejected before acquires are. */
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import t from '#tap'
+import { type EngineCluster, onModel } from '../../etcd/support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from '../../etcd/support/engines.js'
-import { type ModelCluster, onModel } from '../../etcd/support/model-cluster.js'
 import { startCluster } from '../../replica/support/cluster.js'
 import { Allowances } from './fixture.js'
 
 const QUOTA_BYTES = 200_000
 
-async function withQuota(cluster: ModelCluster): Promise<Allowances<ModelCluster>> {
+async function withQuota(cluster: EngineCluster): Promise<Allowances<EngineCluster>> {
   const q = await Allowances.on(cluster)
   await q.set({ allowances: ['1000000/month'] })
   return q
 }
 
 /** Takes for 20 keys at once, and returns the distinct outcomes. */
-async function takeAll(q: Allowances<ModelCluster>): Promise<string[]> {
+async function takeAll(q: Allowances<EngineCluster>): Promise<string[]> {
   return [...new Set(await q.answered(...Array.from({ length: 20 }, (_, key) => q.start(1, { key: `k${key}` }))))]
 }
 

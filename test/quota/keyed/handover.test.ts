@@ -48,7 +48,7 @@ for (const how of ['shutdown', 'transfer'])
   t.test(`the leader after a ${how} knows the last takes`, async (t) => {
     const cluster = new MemoryCluster(
       {
-        engine: (ports, member) => raftEngine(ports, member, 3),
+        engine: raftEngine(3),
         random: ({ name }) => seeded(Number(name.slice(1))),
         stepMs: 5,
         seed: 1,

@@ -4,22 +4,25 @@ import { ELECTION_TIMEOUT_MS } from '#server/log/index.js'
 import { mayAnswerFrom } from '#server/quota/freshness.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import t from '#tap'
-import { Cluster } from '../../etcd/support/cluster.js'
-import { ModelCluster } from '../../etcd/support/model-cluster.js'
+import { EngineCluster } from '../../etcd/support/cluster.js'
 import { raftEngine } from '../../support/memory-member.js'
 import { Allowances, type Caller } from '../allowances/fixture.js'
 
 const ENGINES = {
-  Raft: (electionTimeoutMs = 300) =>
-    new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3, electionTimeoutMs) }),
-  etcd: (electionTimeoutMs = 300) => Object.assign(new ModelCluster(), { setup: { electionTimeoutMs } }),
+  Raft: (electionTimeoutMs = 300) => new EngineCluster({ engine: raftEngine(3, electionTimeoutMs) }),
+  etcd: (electionTimeoutMs = 300) => new EngineCluster({ setup: { electionTimeoutMs } }),
 }
 const INSTANT_MS = 1
 const TWO_A_DAY = { bandwidths: [{ tokens: 2, perMs: 86_400_000 }] }
 const admitted = (callers: readonly Caller[]): number => callers.filter(({ result }) => result!.code === OK).length
 
 /** The member runs for only an instant between two pauses, which is too short for a round trip. */
-async function keepPausing(cluster: Cluster, member: Cluster['leader'], pauseMs: number, forMs: number): Promise<void> {
+async function keepPausing(
+  cluster: EngineCluster,
+  member: EngineCluster['leader'],
+  pauseMs: number,
+  forMs: number,
+): Promise<void> {
   for (let atMs = 0; atMs < forMs; atMs += pauseMs) {
     member.freeze(pauseMs)
     await cluster.advance(pauseMs + INSTANT_MS)

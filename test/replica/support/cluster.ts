@@ -15,7 +15,7 @@ export async function startCluster(
   { version = THIS_VERSION, ...more }: Pick<MemoryClusterOptions, 'time'> & { version?: Version } = {},
 ): Promise<Cluster> {
   const setup: MemoryClusterOptions = {
-    engine: (ports, member) => raftEngine(ports, member, count),
+    engine: raftEngine(count),
     random: ({ name, starts }) => seeded(seed * 1_000 + starts * 10 + Number(name.slice(1))),
     stepMs: 5,
   }

@@ -1,17 +1,17 @@
 /** On both engines, every ready member knows the true date although one wall clock is wrong by a year. */
 import t, { type Test } from '#tap'
-import { Cluster, type Member } from '../../etcd/support/cluster.js'
-import { ModelCluster } from '../../etcd/support/model-cluster.js'
+import { EngineCluster } from '../../etcd/support/cluster.js'
+import type { Member } from '../../etcd/support/member.js'
 import { raftEngine } from '../../support/memory-member.js'
 
 const YEAR_MS = 365 * 86_400_000
 const ENGINES = {
-  Raft: () => new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3) }),
-  etcd: () => new ModelCluster(),
+  Raft: () => new EngineCluster({ engine: raftEngine(3) }),
+  etcd: () => new EngineCluster(),
 }
 
 /** Checks the members' dates at every step. `errors` has what was found, and must stay empty. */
-function watch(t: Test, cluster: Cluster) {
+function watch(t: Test, cluster: EngineCluster) {
   const watched = { errors: new Set<string>(), hasFloor: false, checks: 0 }
   const check = (): void => {
     const trueMs = cluster.clock.wallMs()
@@ -91,7 +91,7 @@ for (const [engine, create] of Object.entries(ENGINES)) {
 }
 
 t.test('etcd: a member that serves alone stays ready, and keeps its date, until a new member connects', async (t) => {
-  const cluster = new ModelCluster()
+  const cluster = new EngineCluster()
   t.teardown(() => cluster.close())
   await cluster.start(1)
   const { name, replica } = cluster.leader
