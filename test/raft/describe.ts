@@ -1,7 +1,7 @@
 /** Formats messages, writes and states for the scenario transcripts. */
 import type { Configuration, HardState, Message, Raft, Write } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
-import type { TestEntry } from './cluster.js'
+import type { TestEntry } from './entry.js'
 
 const names = (entries: readonly TestEntry[]) => entries.map(({ index, term }) => ` ${index}@${term}`).join('')
 const yes = (granted: boolean) => (granted ? 'yes' : 'no')

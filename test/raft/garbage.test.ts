@@ -4,7 +4,8 @@ import { type LogIndex, logIndex, term } from '@leasehold/protocol'
 import { MESSAGE, type Message, type Raft } from '@leasehold/server/raft'
 import t from '#tap'
 import fc from '../support/fast-check.js'
-import { bootstrapCore, type TestEntry, testEntry } from './cluster.js'
+import { type TestEntry, testEntry } from './entry.js'
+import { ScenarioEnv } from './scenario-env.js'
 
 const of = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
 /** Mostly plausible values, because a number that is slightly wrong does the most harm. */
@@ -97,7 +98,7 @@ function drain(core: Raft<TestEntry>, disk: Map<LogIndex, TestEntry>, sync: bool
 t.test('arbitrary messages never cause an exception, or lower the commit index or the term', async (t) => {
   fc.assert(
     fc.property(steps, fc.boolean(), (all, syncs) => {
-      const core = bootstrapCore('a', of, () => 0.5)
+      const core = ScenarioEnv.bootstrapped(of, () => 0.5).core('a')
       const disk = new Map([[logIndex(1), testEntry(term(1), logIndex(1), 'x')]])
       let [commit, termBefore] = [0, 0]
       for (const step of all) {

@@ -4,7 +4,7 @@
  */
 import type { Configuration, Envelope, Raft } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
-import type { TestEntry } from './cluster.js'
+import type { TestEntry } from './entry.js'
 import type { Volume } from './volume.js'
 
 export class InvariantChecker {

@@ -4,12 +4,13 @@ import {
   type Configuration,
   type Envelope,
   type Message,
+  RAFT_LIMITS,
   Raft,
   type RaftLimits,
   type Write,
 } from '@leasehold/server/raft'
-import { type TestEntry, testEntry } from './cluster.js'
 import { describeMessage, describeState, describeWrite } from './describe.js'
+import { type TestEntry, testEntry } from './entry.js'
 import { SMALL_LIMITS } from './simulation.js'
 import { Volume } from './volume.js'
 
@@ -22,8 +23,10 @@ export class ScenarioNode {
   copy: Volume | null = null
   core: Raft<TestEntry> | null = null
   write: Write<TestEntry> | null = null
-  /** The random number for election timeouts. 0 gives the shortest. */
-  random = 0
+  /** The random numbers for election timeouts. 0 gives the shortest. */
+  random = (): number => 0
+  /** The text of each entry that it has applied. */
+  readonly texts: string[] = []
   /** While this is true, committed entries are not applied. */
   applyPaused = false
   /** The snapshot being installed. Meanwhile nothing is written or applied. */
@@ -42,7 +45,7 @@ export class ScenarioNode {
 
   start(limits: RaftLimits): void {
     this.core = new Raft<TestEntry>(
-      this.disk.start(this.id, () => this.random),
+      this.disk.start(this.id, () => this.random()),
       limits,
     )
     this.#applied = this.disk.checkpoint
@@ -61,6 +64,7 @@ export class ScenarioNode {
   apply(entry: TestEntry): void {
     const configuration = entry.reconfigures ? parseConfiguration(entry.text) : this.#applied.configuration
     this.#applied = { index: entry.index, term: entry.term, configuration }
+    this.texts.push(entry.text)
     if (entry.reconfigures) this.core!.reconfigured(configuration)
     this.core!.applied(entry.index)
   }
@@ -90,6 +94,27 @@ export class ScenarioEnv {
   #lines: string[] = []
   /** If true, messages, writes and fetches are not printed. */
   quiet = false
+  /** Messages from and to these nodes are lost. */
+  readonly isolated = new Set<string>()
+  #limits = SMALL_LIMITS
+
+  /** A new cluster with the product's limits. `random` gets the position of a node, and how often it has drawn. */
+  static bootstrapped(configuration: Configuration, random: (at: number, draws: number) => number): ScenarioEnv {
+    const env = new ScenarioEnv()
+    env.#limits = RAFT_LIMITS
+    const spec = { term: 1, vote: null, entries: [{ term: 1, text: 'first' }], applied: 1, configuration }
+    for (const [at, id] of [...configuration.voters, ...configuration.learners].entries()) {
+      let draws = 0
+      env.addNode(id, { ...spec, random: () => random(at, draws++) })
+    }
+    return env
+  }
+
+  /** The leaders that are not isolated. */
+  get leaders(): Raft<TestEntry>[] {
+    const reachable = [...this.nodes.values()].filter(({ id }) => !this.isolated.has(id))
+    return reachable.flatMap(({ core }) => (core?.status.role === 'leader' ? [core] : []))
+  }
 
   node(id: string | undefined): ScenarioNode {
     const node = this.nodes.get(id ?? '')
@@ -121,16 +146,18 @@ export class ScenarioEnv {
       entries: { term: number; text: string }[]
       applied: number
       configuration: Configuration
+      random?: () => number
     },
   ): void {
     const node = new ScenarioNode(id)
+    node.random = spec.random ?? node.random
     const entries = spec.entries.map((one, i) => testEntry(term(one.term), logIndex(i + 1), one.text))
     const hardState = { term: term(spec.term), votedFor: spec.vote }
     node.disk.write({ hardState, entries, replies: [] })
     const at = { index: logIndex(spec.applied), term: term(spec.entries[spec.applied - 1]?.term ?? 0) }
     node.disk.checkpoint = { ...at, configuration: spec.configuration }
     this.nodes.set(id, node)
-    node.start(SMALL_LIMITS)
+    node.start(this.#limits)
   }
 
   feed(id: string | undefined, input: (core: Raft<TestEntry>) => void): void {
@@ -155,11 +182,12 @@ export class ScenarioEnv {
     node.write = null
   }
   restart(id: string | undefined): void {
-    this.node(id).start(SMALL_LIMITS)
+    this.node(id).start(this.#limits)
     this.drain(this.node(id))
   }
 
   deliver(from: string, message: Message<TestEntry>, to: string): void {
+    if (this.isolated.has(from) || this.isolated.has(to)) return
     if (this.node(to).core !== null) this.feed(to, (core) => core.step(from, message))
   }
 
@@ -172,6 +200,14 @@ export class ScenarioEnv {
       else if ([...this.nodes.values()].every(({ write }) => write === null)) return
     }
     throw new Error('the cluster did not stabilize')
+  }
+
+  /** Ticks every node and stabilizes, `ticks` times. */
+  run(ticks: number): void {
+    for (let i = 0; i < ticks; i++) {
+      for (const { id, core } of this.nodes.values()) if (core !== null) this.feed(id, (one) => one.tick())
+      this.stabilize()
+    }
   }
 
   printStatus(id: string | undefined): void {

@@ -21,7 +21,7 @@
  */
 import { logIndex } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
-import { type TestEntry, testEntry } from './cluster.js'
+import { type TestEntry, testEntry } from './entry.js'
 import { parseConfiguration, ScenarioEnv } from './scenario-env.js'
 
 type Words = readonly string[]
@@ -80,7 +80,8 @@ const COMMANDS: Readonly<Record<string, (env: ScenarioEnv, words: Words) => void
     env.drain(env.node(id))
   },
   random: (env, [id, fraction]) => {
-    env.node(id).random = number(fraction)
+    const value = number(fraction)
+    env.node(id).random = () => value
   },
   snapshot: (env, [from, to, how]) => {
     if (how === 'failed') env.feed(from, (core) => core.snapshotFailed(to!))
@@ -91,14 +92,7 @@ const COMMANDS: Readonly<Record<string, (env: ScenarioEnv, words: Words) => void
     const message = { kind: MESSAGE[kind as keyof typeof MESSAGE], ...JSON.parse(json.join(' ')) } as Message<TestEntry>
     env.deliver(from!, message, to!)
   },
-  run: (env, [count]) => {
-    quietly(env, () => {
-      for (let i = 0; i < number(count); i++) {
-        for (const { id, core } of env.nodes.values()) if (core !== null) env.feed(id, (one) => one.tick())
-        env.stabilize()
-      }
-    })
-  },
+  run: (env, [count]) => quietly(env, () => env.run(number(count))),
   capacity: (env, [id]) => env.print(`${id} can propose ${env.core(id).proposalBytesLeft} more bytes`),
   quorum: (env, [id]) => env.print(`${id} has ${env.core(id).quorumFresh ? 'a' : 'no'} quorum`),
   'commit-updates': (env, [id, how]) =>

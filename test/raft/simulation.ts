@@ -5,7 +5,7 @@
  */
 import { logIndex, type PeerId, term } from '@leasehold/protocol'
 import { type Configuration, type Envelope, Raft, type RaftLimits, type Write } from '@leasehold/server/raft'
-import { type TestEntry, testEntry } from './cluster.js'
+import { type TestEntry, testEntry } from './entry.js'
 import { InvariantChecker } from './invariants.js'
 import { type SnapshotMeta, Volume } from './volume.js'
 

@@ -1,7 +1,7 @@
 /** A simulated disk for a Raft core. It holds only what has been synced. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import type { Configuration, HardState, RaftStart, Write } from '@leasehold/server/raft'
-import type { TestEntry } from './cluster.js'
+import type { TestEntry } from './entry.js'
 
 export interface SnapshotMeta {
   readonly index: LogIndex
