@@ -5,7 +5,8 @@ import { LIMITS, OK, OP } from '@leasehold/protocol'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { BusyProcess, type Listener } from '../support/busy-process.js'
-import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+import type { FakeMember } from '../support/fake.js'
+import { FakeCluster } from '../support/fake-cluster.js'
 
 const TTLS_MS = [LIMITS.ttlMsMin, 1_000, 10_000, 30_000, 600_000, LIMITS.ttlMsMax]
 

@@ -67,7 +67,7 @@ t.test('renew() rejects if the lease is lost while the renewal is in flight', as
     'the process stalls for longer than the ttl': (world) => world.machine.stall(1_500),
     'the machine sleeps for longer than the ttl': (world) => world.machine.sleep(1_500),
     'the wall clock jumps forward': (world) => world.machine.shiftWall(1_500),
-    'no answer comes': (world) => world.partition(true),
+    'no answer comes': (world) => world.freeze(),
   }
   for (const [name, happen] of Object.entries(cases)) {
     const world = new FakeWorld()

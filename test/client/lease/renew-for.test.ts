@@ -190,7 +190,7 @@ t.test('a loss names its cause', async (t) => {
     [/expired\. The event loop was blocked for at least 1[45]\d\d ms/, (world) => world.machine.stall(1_500)],
     [/expired\. The client was closed/, (_, client) => client.close()],
     [/ended: released$/, (_, client) => client.close({ release: true })],
-    [/unreachable\. (A renewal got no reply|The last renewal failed)/, (world) => world.partition(true)],
+    [/unreachable\. (A renewal got no reply|The last renewal failed)/, (world) => world.freeze()],
     [/ended: suspended$/, (world) => world.machine.sleep(1_500)],
     [/The last renewal failed: said the fake/, (world) => Object.assign(world, { answer: () => error('FORBIDDEN') })],
   ]

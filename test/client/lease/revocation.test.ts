@@ -44,10 +44,10 @@ t.test('a client with a lost signal detects an unresponsive member', async (t) =
   const { world, client, lease } = await setUpHolder(() => revoked)
   const signal = lease.lostSignal()
   await world.time.advance(10_000)
-  world.partition(true)
+  world.freeze()
   revoked = true
   await world.time.advance(4_500)
-  world.partition(false)
+  world.freeze(false)
   await world.time.advance(1_500)
   t.ok(signal.aborted)
   await world.time.until(client.close())

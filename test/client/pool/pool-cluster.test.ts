@@ -6,8 +6,8 @@ import { appendHistory, ERRORS, encodeMap, encodeStates, NO_HISTORY, OK, OP, typ
 import t, { type Test } from '#tap'
 import { scaled } from '../../support/effort.js'
 import { poolMap, workers } from '../../support/pool-maps.js'
-import { error, type Received } from '../support/fake.js'
-import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+import { error, type FakeMember, type Received } from '../support/fake.js'
+import { FakeCluster } from '../support/fake-cluster.js'
 
 /** Creates a client and a fake cluster in which each member publishes its own map. */
 function setUpPublishers(t: Test, count: number) {

@@ -1,8 +1,8 @@
 /** Runs bursts of calls against members that limit admission and may pause. Shared by the quick and the long test. */
 import type { Client } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import { error, type Received } from '../support/fake.js'
-import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+import { error, type FakeMember, type Received } from '../support/fake.js'
+import { FakeCluster } from '../support/fake-cluster.js'
 
 const ROUND_TRIP_MS = 10
 

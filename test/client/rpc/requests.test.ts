@@ -84,11 +84,11 @@ t.test('a request timeout does not close the connection, but an unanswered ping 
   world.answer = () => null
   t.equal((await world.time.until(failure(client.get('n')))).code, 'UNREACHABLE')
   t.equal(world.connections.length, 1, 'the pings were answered')
-  world.partition(true)
+  world.freeze()
   const pending = failure(client.get('n'))
   await world.time.advance(6_000)
   t.ok(world.dials > 1, 'the client dials again')
-  world.partition(false)
+  world.freeze(false)
   t.equal((await world.time.until(pending)).executed, 'unknown')
   await world.time.until(client.close())
 })

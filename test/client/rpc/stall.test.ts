@@ -116,7 +116,7 @@ t.test('a request to an unreachable cluster still times out', async (t) => {
   for (const { timeout, stallsMs, leastMs, mostMs } of cases) {
     const { world, client } = setUp()
     await world.time.until(client.ready())
-    world.partition(true)
+    world.freeze()
     const fromMs = world.time.nowMs
     const ended = failure(client.list({ timeout })).then(({ code }) => ({ code, ms: world.time.nowMs - fromMs }))
     for (const lengthMs of stallsMs) {

@@ -3,12 +3,10 @@
  * unresponsive, draining, without quorum, or part of another cluster. Grants are recorded to detect double execution.
  */
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
-import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import type { ErrorCode } from '@leasehold/protocol'
-import { chainedFields, decodeRequest, ERRORS, OFFERED, OK, OP, OPERATIONS, QUEUED } from '@leasehold/protocol'
-import type { Socket } from '@leasehold/server/session'
+import { SeededRandom, TestMachine, TestTime } from '@leasehold/client/testing'
+import { chainedFields, decodeRequest, OFFERED, OK, OP, OPERATIONS, QUEUED } from '@leasehold/protocol'
 import { event } from '../../support/event.js'
-import { type Answer, acquireOf, error, FakeConnection, type Received, type Script } from './fake.js'
+import { type Answer, acquireOf, error, FakeMember, type Received } from './fake.js'
 
 interface Waiting {
   readonly name: string
@@ -130,87 +128,6 @@ export class FakeState {
   }
 }
 
-export class FakeMember implements Script {
-  readonly url: string
-  readonly time: TestTime
-  readonly network: TestNetwork
-  readonly received: Received[] = []
-  readonly connections: FakeConnection[] = []
-  readonly #state: FakeState
-  frames = 0
-  inFlightMax = 4_096
-  clusterId = 'c1'
-  clusterMs = 1_000
-  leaderUrl: string | null = null
-  /** Whether the member accepts connections. */
-  listening = true
-  /** How long a client's socket takes to open, as with a slow TLS handshake. */
-  openMs = 0
-  /** What the clients' sockets report as received. A test raises it to simulate part of a large message. */
-  partialBytes = 0
-  /** Time of each connection attempt. */
-  readonly dialsMs: number[] = []
-  greet = (connection: FakeConnection): void => connection.welcome()
-  answer: (request: Received) => Answer | null
-
-  constructor(url: string, time: TestTime, state: FakeState) {
-    this.url = url
-    this.time = time
-    this.network = new TestNetwork(time)
-    this.#state = state
-    this.answer = (request) => state.execute(request)
-  }
-
-  get memberId(): string {
-    return new URL(this.url).hostname
-  }
-  get dials(): number {
-    return this.dialsMs.length
-  }
-  /** Connections that are open. */
-  get open(): FakeConnection[] {
-    return this.connections.filter((connection) => !connection.gone)
-  }
-  /** Returns the requests that this member received for one operation. */
-  got(op: number): Received[] {
-    return this.received.filter((request) => request.op === op)
-  }
-
-  accept(socket: Socket): FakeConnection {
-    const connection = new FakeConnection(this, socket)
-    this.connections.push(connection)
-    return connection
-  }
-
-  /** Simulates a crash: connections break, and new ones are refused. */
-  kill(): void {
-    this.listening = false
-    this.network.cut('killed')
-  }
-  /** Stops responding but keeps connections open. */
-  freeze(on = true): void {
-    if (on) this.network.partition()
-    else this.network.heal()
-  }
-  /** Executes requests but drops the replies. */
-  mute(): void {
-    this.answer = (request) => {
-      this.#state.execute(request)
-      return null
-    }
-  }
-  refuse(code: ErrorCode): void {
-    this.answer = () => error(code)
-  }
-  serve(): void {
-    this.answer = (request) => this.#state.execute(request)
-  }
-  /** Sends an `away` push on every session, which asks the client to use another member. */
-  sendAway(code: ErrorCode, leaderUrl: string | null = null): void {
-    for (const connection of this.open) connection.push(['away', ERRORS[code].wire, leaderUrl, 'said the fake'])
-  }
-}
-
 export class FakeCluster {
   /** An endpoint that accepts every connection, and passes it to the members in turn. */
   static readonly BALANCER = 'http://balancer.test'
@@ -225,7 +142,7 @@ export class FakeCluster {
     this.#random = new SeededRandom(seed)
     this.members = Array.from(
       { length: count },
-      (_, i) => new FakeMember(`http://m${i + 1}.test`, this.time, this.state),
+      (_, i) => new FakeMember(`http://m${i + 1}.test`, this.time, (request) => this.state.execute(request)),
     )
   }
 
@@ -241,12 +158,7 @@ export class FakeCluster {
             ? this.members[this.dials % this.members.length]!
             : this.members.find((one) => one.url === url)!
           if (balanced) this.time.soon(() => events.reached?.())
-          member.dialsMs.push(this.time.nowMs)
-          const acceptor = { machine: new TestMachine(this.time), accept: (socket: Socket) => member.accept(socket) }
-          const opened = (): unknown => this.time.after(member.openMs, () => events.opened())
-          const dial = member.network.dialler(this.machine, () => (member.listening ? acceptor : null))
-          const socket = dial(url, member.openMs === 0 ? events : { ...events, opened })
-          return { ...socket, receivedBytes: () => member.partialBytes }
+          return member.dial(this.machine, url, events)
         },
         randomBytes: (bytes) => this.#random.bytes(bytes),
         warn: (detail) => this.warnings.push(detail),

@@ -47,30 +47,19 @@ export const error = (code: ErrorCode, ...fields: unknown[]): Answer => [
   ...(fields.length > 0 ? fields : ['said the fake', 0]),
 ]
 
-/** The behavior and recorded state of a scripted member. */
-export interface Script {
-  readonly time: TestTime
-  readonly received: Received[]
-  readonly connections: readonly FakeConnection[]
-  frames: number
-  readonly inFlightMax: number
-  readonly memberId?: string
-  readonly clusterId: string
-  readonly clusterMs: number
-  readonly leaderUrl: string | null
-  readonly greet: (connection: FakeConnection) => void
-  readonly answer: (request: Received) => Answer | null
-}
+/** Returns the reply to a request, or null to send none. */
+type Script = (request: Received) => Answer | null
+type Dial = ReturnType<TestNetwork['dialler']>
 
 export class FakeConnection implements SocketHandle {
-  readonly #script: Script
+  readonly #member: FakeMember
   readonly #socket: Socket
   readonly #reader = new RequestReader()
   hello: Hello | null = null
   gone = false
 
-  constructor(world: Script, socket: Socket) {
-    this.#script = world
+  constructor(member: FakeMember, socket: Socket) {
+    this.#member = member
     this.#socket = socket
   }
 
@@ -78,7 +67,7 @@ export class FakeConnection implements SocketHandle {
     const bytes = data as Uint8Array
     if (openFrame(bytes).kind === FRAME_KIND.hello) {
       this.hello = decodeHello(bytes)
-      this.#script.greet(this)
+      this.#member.greet(this)
     } else this.#handleRequests(bytes)
   }
   drained(): void {}
@@ -88,12 +77,12 @@ export class FakeConnection implements SocketHandle {
 
   /** Without `revision`, it is a member of the first release. */
   welcome(revision?: number): void {
-    const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#script.inFlightMax }
-    const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#script
+    const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#member.inFlightMax }
+    const { clusterId, clusterMs, leaderUrl, memberId } = this.#member
     const welcome = { clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }
     this.#socket.send(encodeWelcome(revision === undefined ? welcome : { ...welcome, revision }))
     // A member closes the session's older connection. The client notices that later, after the closing handshake.
-    for (const older of this.#script.connections)
+    for (const older of this.#member.connections)
       if (older !== this && !older.gone && older.hello?.sessionId === this.hello?.sessionId) older.close()
   }
   refuse(code: ErrorCode): void {
@@ -114,80 +103,138 @@ export class FakeConnection implements SocketHandle {
   }
 
   #handleRequests(bytes: Uint8Array): void {
-    const frame = ++this.#script.frames
+    const frame = ++this.#member.frames
     const replies: WireReply[] = []
     this.#reader.open(bytes)
     while (this.#reader.next()) {
       const { op, attempt, id, remainingMs, criticality } = this.#reader
       const fields = this.#reader.fields()
       const header = { op, attempt, id, remainingMs, criticality }
-      const request = { ...header, fields, frame, connection: this, atMs: this.#script.time.nowMs }
-      this.#script.received.push(request)
-      const answer = this.#script.answer(request)
+      const request = { ...header, fields, frame, connection: this, atMs: this.#member.time.nowMs }
+      this.#member.received.push(request)
+      const answer = this.#member.answer(request)
       if (answer !== null) replies.push([id, attempt, answer[0], answer.slice(1)])
     }
     if (replies.length > 0) this.reply(...replies)
   }
 }
 
-export class FakeWorld implements Script {
-  readonly time = new TestTime()
-  readonly network = new TestNetwork(this.time)
-  readonly machine = new TestMachine(this.time)
+export class FakeMember {
+  readonly url: string
+  readonly memberId: string
+  readonly time: TestTime
+  readonly network: TestNetwork
   readonly received: Received[] = []
   readonly connections: FakeConnection[] = []
+  readonly #execute: Script
   frames = 0
   inFlightMax = 4_096
   clusterId = 'c1'
-  leaderUrl: string | null = null
   clusterMs = 1_000
-  /** Warnings emitted by the client. */
-  readonly warnings: string[] = []
-  /** Number of connection attempts. */
-  dials = 0
+  leaderUrl: string | null = null
   /** Whether the member accepts connections. */
   listening = true
+  /** How long a client's socket takes to open, as with a slow TLS handshake. */
+  openMs = 0
+  /** What the clients' sockets report as received. A test raises it to simulate part of a large message. */
+  partialBytes = 0
+  /** Time of each connection attempt. */
+  readonly dialsMs: number[] = []
   /** Handles a client's handshake. */
-  greet: (connection: FakeConnection) => void = (connection) => connection.welcome()
-  /** Returns the reply to a request, or null to send none. */
-  answer: (request: Received) => Answer | null = (request) => this.obliging(request)
+  greet = (connection: FakeConnection): void => connection.welcome()
+  answer: Script
+
+  constructor(url: string, time: TestTime, execute: Script) {
+    this.url = url
+    this.memberId = new URL(url).hostname
+    this.time = time
+    this.network = new TestNetwork(time)
+    this.#execute = execute
+    this.answer = execute
+  }
+
+  get dials(): number {
+    return this.dialsMs.length
+  }
+  /** Connections that are open. */
+  get open(): FakeConnection[] {
+    return this.connections.filter((connection) => !connection.gone)
+  }
+  /** Returns the requests that this member received for one operation. */
+  got(op: number): Received[] {
+    return this.received.filter((request) => request.op === op)
+  }
+
+  /** Opens a connection from a client's machine. */
+  dial(from: TestMachine, ...[url, events]: Parameters<Dial>): ReturnType<Dial> {
+    this.dialsMs.push(this.time.nowMs)
+    const acceptor = { machine: new TestMachine(this.time), accept: (socket: Socket) => this.accept(socket) }
+    const opened = (): unknown => this.time.after(this.openMs, () => events.opened())
+    const dial = this.network.dialler(from, () => (this.listening ? acceptor : null))
+    const socket = dial(url, this.openMs === 0 ? events : { ...events, opened })
+    return { ...socket, receivedBytes: () => this.partialBytes }
+  }
+
+  accept(socket: Socket): FakeConnection {
+    const connection = new FakeConnection(this, socket)
+    this.connections.push(connection)
+    return connection
+  }
+
+  /** Simulates a crash: connections break, and new ones are refused. */
+  kill(): void {
+    this.listening = false
+    this.network.cut('killed')
+  }
+  /** Stops responding but keeps connections open. */
+  freeze(on = true): void {
+    if (on) this.network.partition()
+    else this.network.heal()
+  }
+  /** Executes requests but drops the replies. */
+  mute(): void {
+    this.answer = (request) => {
+      this.#execute(request)
+      return null
+    }
+  }
+  refuse(code: ErrorCode): void {
+    this.answer = () => error(code)
+  }
+  serve(): void {
+    this.answer = this.#execute
+  }
+  /** Sends an `away` push on every session, which asks the client to use another member. */
+  sendAway(code: ErrorCode, leaderUrl: string | null = null): void {
+    for (const connection of this.open) connection.push(['away', ERRORS[code].wire, leaderUrl, 'said the fake'])
+  }
+}
+
+/** A single scripted member, and the machine of its clients. */
+export class FakeWorld extends FakeMember {
+  override readonly memberId = 'm1'
+  readonly machine = new TestMachine(this.time)
+  /** Warnings emitted by the client. */
+  readonly warnings: string[] = []
   readonly #ttls = new Map<number, number>()
   #token = 0
   readonly #random = new SeededRandom(7)
 
+  constructor() {
+    super('http://fake.test', new TestTime(), (request) => this.obliging(request))
+  }
+
   client(options: Partial<ClientOptions> = {}, machine = this.machine): Client {
-    const acceptor = {
-      machine: new TestMachine(this.time),
-      accept: (socket: Socket) => {
-        const connection = new FakeConnection(this, socket)
-        this.connections.push(connection)
-        return connection
-      },
-    }
     return createClient(
-      { endpoints: ['http://fake.test'], name: 'billing', ...options },
+      { endpoints: [this.url], name: 'billing', ...options },
       {
         clocks: machine.clocks(),
-        dial: this.network.dialler(machine, () => {
-          this.dials++
-          return this.listening ? acceptor : null
-        }),
+        dial: (url, events) => this.dial(machine, url, events),
         randomBytes: (count) => this.#random.bytes(count),
         warn: (detail) => this.warnings.push(detail),
         channels: systemWorld.channels!,
       },
     )
-  }
-
-  /** Starts or heals a silent network partition. */
-  partition(on: boolean): void {
-    if (on) this.network.partition()
-    else this.network.heal()
-  }
-
-  /** Returns the requests received so far for one operation. */
-  got(op: number): Received[] {
-    return this.received.filter((request) => request.op === op)
   }
 
   /** The default script: grants every acquire and renewal, and finds no lease on reads. */

@@ -2,7 +2,8 @@
 import type { Client, ClientOptions } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
-import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+import type { FakeMember } from '../support/fake.js'
+import { FakeCluster } from '../support/fake-cluster.js'
 
 const ROUND_TRIP_MS = 2
 

@@ -4,8 +4,8 @@
 import { LIMITS, OP } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { failure } from '../support/assertions.js'
-import { requestTokenOf } from '../support/fake.js'
-import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+import { type FakeMember, requestTokenOf } from '../support/fake.js'
+import { FakeCluster } from '../support/fake-cluster.js'
 
 function claim(name: string, check: (t: Test, cluster: FakeCluster) => Promise<void>, count = 3): void {
   t.test(name, (t) => check(t, new FakeCluster(count)))
