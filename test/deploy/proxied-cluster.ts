@@ -5,18 +5,18 @@ import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient, type Duration } from '@leasehold/client'
 import { LIMITS } from '@leasehold/protocol'
-import { freePorts } from '#bench/system/ports.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
-import { inProcess, type Started, scratch, startLeasehold } from '../support/process.js'
-import { STABLE_LEADER } from '../support/process-cluster.js'
+import { inProcess, scratch } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import { HANG_MS, until, waitFor } from '../support/until.js'
 import { programsMissing } from './programs.js'
 import { type ProxyName, type RunningProxy, SHARED_NAME, startProxy } from './proxy.js'
 import { eventually } from './shipped-file.js'
 
 export const NAMES = ['nginx', 'haproxy'] as const
+const MEMBERS = ['n1', 'n2', 'n3']
 const KEY = 'a'.repeat(64)
 export const AUTH = { authorization: `Bearer ${KEY}` }
 export const ca = new CertificateAuthority('ca')
@@ -34,32 +34,13 @@ const cli = (url: string, ...args: string[]) =>
     LEASEHOLD_CREDENTIAL: KEY,
   })
 
-async function secureCluster(t: Test, env: Readonly<Record<string, string>>) {
-  const folder = scratch(t)
-  const ports = await freePorts(6)
-  writeFileSync(join(folder, 'admin.key'), KEY)
-  const members: Started[] = []
-  const start = (at: number) => {
-    const name = `n${at + 1}`
-    const own = files.write(name, ca.issue(name, { names: [name, SHARED_NAME] }), [ca])
-    const tls = Object.entries(own).flatMap(([kind, path]) => [`--tls-${kind}`, path, `--peer-tls-${kind}`, path])
-    members[at] = startLeasehold(['serve', '--name', name, '--data', join(folder, name), ...tls], {
-      ...env,
-      LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
-      LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
-      LEASEHOLD_ACCESS_INIT_FILE: join(folder, 'admin.key'),
-    })
-  }
-  const stop = (at: number, signal: NodeJS.Signals) => {
-    members[at]!.child.kill(signal)
-    return members[at]!.done
-  }
-  const ready = (at: number) =>
-    eventually(async () => (await cli(`https://127.0.0.1:${ports[at]}`, 'lease', 'list')).code === 0)
-  t.teardown(() => Promise.all([0, 1, 2].map((at) => stop(at, 'SIGKILL'))))
-  for (const at of [0, 1, 2]) start(at)
-  for (const at of [0, 1, 2]) await ready(at)
-  return { ports: ports.slice(0, 3), start, stop, ready }
+const tlsUrl = (cluster: ProcessCluster, member: string): string => cluster.url(member).replace('http:', 'https:')
+const ready = (cluster: ProcessCluster, member: string): Promise<void> =>
+  eventually(async () => (await cli(tlsUrl(cluster, member), 'lease', 'list')).code === 0)
+
+function tlsFlags(member: string): string[] {
+  const own = files.write(member, ca.issue(member, { names: [member, SHARED_NAME] }), [ca])
+  return Object.entries(own).flatMap(([kind, path]) => [`--tls-${kind}`, path, `--peer-tls-${kind}`, path])
 }
 
 async function checkHttp(t: Test, name: ProxyName, { url, send }: RunningProxy): Promise<void> {
@@ -128,10 +109,16 @@ async function waitForToken(t: Test, name: ProxyName, { url, send }: RunningProx
 
 /** With `timed`, members and proxies keep their shipped timeouts, and leases must survive with a TTL of 10 s. */
 export async function useThroughProxies(t: Test, { timed }: { readonly timed: boolean }): Promise<void> {
-  const cluster = await secureCluster(t, timed ? {} : STABLE_LEADER)
+  const env = { LEASEHOLD_ACCESS_INIT_FILE: join(scratch(t), 'admin.key') }
+  writeFileSync(env.LEASEHOLD_ACCESS_INIT_FILE, KEY)
+  const cluster = new ProcessCluster(t, { flags: tlsFlags, env: () => env, defaultElectionTimeout: timed })
+  await cluster.plan(...MEMBERS)
+  for (const member of MEMBERS) cluster.start(member)
+  for (const member of MEMBERS) await ready(cluster, member)
+  const ports = MEMBERS.map((member) => Number(new URL(cluster.url(member)).port))
   const proxies = new Map<ProxyName, RunningProxy>()
   for (const name of NAMES) {
-    const proxy = await startProxy(t, name, ca, cluster.ports, { shippedTimeouts: timed })
+    const proxy = await startProxy(t, name, ca, ports, { shippedTimeouts: timed })
     proxies.set(name, proxy)
     await t.test(name, async (t) => {
       await checkHttp(t, name, proxy)
@@ -143,20 +130,20 @@ export async function useThroughProxies(t: Test, { timed }: { readonly timed: bo
     [...proxies].flatMap((one) => [holdLease(t, ...one, timed ? '10s' : '10m'), waitForToken(t, ...one)]),
   )
   // The leader, after `checkCommands`.
-  await cluster.stop(0, 'SIGKILL')
-  for (const at of [1, 2]) await cluster.ready(at)
+  await cluster.kill('n1')
+  for (const member of ['n2', 'n3']) await ready(cluster, member)
   for (const [name, { url }] of proxies)
     t.match(await cli(url, 'lease', 'acquire', `after-${name}`), { code: 0 }, `${name} avoids a dead member`)
-  for (const at of [0, 1, 2]) {
-    await cluster.stop(at, 'SIGTERM')
-    cluster.start(at)
-    await cluster.ready(at)
+  for (const member of MEMBERS) {
+    if (cluster.running.has(member)) await cluster.kill(member, 'SIGTERM')
+    cluster.start(member)
+    await ready(cluster, member)
   }
   for (const check of checks) await check()
 
   const { output } = proxies.get('haproxy')!
   const logged = output().length
-  await Promise.all([1, 2].map((at) => cluster.stop(at, 'SIGKILL')))
+  await Promise.all(['n2', 'n3'].map((member) => cluster.kill(member)))
   await waitFor('HAProxy finds no member ready', () => output().includes('has no server available', logged))
   for (const [name, { send }] of proxies) {
     await eventually(async () => (await statusOf(send('GET', '/v1/cluster', AUTH))) === 200)
