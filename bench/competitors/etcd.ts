@@ -65,7 +65,7 @@ interface EtcdMember extends Member {
   readonly url: string
 }
 
-class EtcdCluster implements CompetitorCluster {
+class EtcdDriver implements CompetitorCluster {
   readonly members: readonly EtcdMember[]
   readonly #folder: string
   readonly #clients: readonly GrpcClient[]
@@ -185,7 +185,7 @@ export const etcd: Competitor = {
       )
     })
     const clients: GrpcClient[] = []
-    const started = new EtcdCluster(
+    const started = new EtcdDriver(
       members.map(({ client }, i) => memberAt(client, processes[i]!)),
       folder,
       clients,

@@ -7,7 +7,7 @@ import { Cluster } from '../system/cluster.js'
 import { type Competitor, type CompetitorCluster, HELD_TTL_MS, HOLD_IN_FLIGHT, heldName } from './competitor.js'
 import { etcd } from './etcd.js'
 
-class LeaseholdCluster implements CompetitorCluster {
+class LeaseholdDriver implements CompetitorCluster {
   readonly #cluster: Cluster
   readonly #sessions: RawSession[]
   #leaderUrl: string
@@ -83,7 +83,7 @@ function leasehold(name: string, members: number, onEtcd = false): Competitor {
       const cluster = await Cluster.start({ parent, ...options, members, network: null, onEtcd })
       try {
         const { url } = await cluster.leader()
-        return new LeaseholdCluster(cluster, url, await openSessions(url, connections, 'bench-peers'))
+        return new LeaseholdDriver(cluster, url, await openSessions(url, connections, 'bench-peers'))
       } catch (error) {
         await cluster.close()
         throw error

@@ -41,7 +41,7 @@ function cyclesOn(sessions: readonly ZooKeeperSession[], label: string): Unit {
   }
 }
 
-class ZooKeeperCluster implements CompetitorCluster {
+class ZooKeeperDriver implements CompetitorCluster {
   readonly members: readonly ZooKeeperMember[]
   readonly #folder: string
   readonly #sessions: readonly ZooKeeperSession[]
@@ -163,7 +163,7 @@ export const zookeeper: Competitor = {
     })
     const processes = await Promise.all(members.map((member) => startMember(member, members, folder)))
     const sessions: ZooKeeperSession[] = []
-    const cluster = new ZooKeeperCluster(
+    const cluster = new ZooKeeperDriver(
       members.map(({ client }, i) => memberAt(client, processes[i]!)),
       folder,
       sessions,

@@ -4,7 +4,7 @@ import { decodeKeyMessage, KEY_MESSAGE } from '#server/quota/keyed/messages.js'
 import t from '#tap'
 import { LATENCY_MS } from '../replica/support/network.js'
 import { Allowances, Caller } from './allowances/fixture.js'
-import { FakeCluster } from './keyed/fixture.js'
+import { QuotaCluster } from './keyed/fixture.js'
 
 const RATE = { tokens: 1_000, perMs: 1_000, burst: 1_000 }
 
@@ -36,7 +36,7 @@ t.test('a lone take costs its round trips, and no timer', async (t) => {
 })
 
 t.test('takes of one iteration share a request, and so do those that arrive while it is in flight', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const takeMany = (prefix: string) => Array.from({ length: 20 }, (_, n) => cluster.take(1, [['q', `${prefix}${n}`]]))
   const startMs = cluster.nowMs
@@ -55,7 +55,7 @@ t.test('takes of one iteration share a request, and so do those that arrive whil
 
 t.test('a draw waits for rivals only if tokens are scarce', async (t) => {
   const drawsAtOnce = (available: number): number => {
-    const cluster = new FakeCluster()
+    const cluster = new QuotaCluster()
     cluster.set('q', { bandwidths: [RATE] })
     cluster.replicas[1]!.setAvailable('q', available)
     cluster.take(1, [['q', null, 2]])
@@ -66,7 +66,7 @@ t.test('a draw waits for rivals only if tokens are scarce', async (t) => {
 })
 
 t.test('takes that wait for a key cause no draw', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('shared', { bandwidths: [RATE] })
   cluster.replicas[1]!.setAvailable('shared', 1_000)

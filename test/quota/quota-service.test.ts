@@ -3,12 +3,12 @@ import { DRAWN, ERRORS, EXCEEDED, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { takenOf } from '../support/replies.js'
-import { FakeCluster, isDenied } from './keyed/fixture.js'
+import { isDenied, QuotaCluster } from './keyed/fixture.js'
 
 const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }] }
 
 function setup() {
-  const cluster = new FakeCluster(1)
+  const cluster = new QuotaCluster(1)
   cluster.set('q', PLAIN)
   cluster.set('r', PLAIN)
   const [replica] = cluster.replicas as [(typeof cluster.replicas)[0]]

@@ -17,7 +17,7 @@ const ENDPOINTS_LAG_MS = 500
 const WAIT_MS_MAX = 120_000
 const LOG_LINES = 25
 
-export class Cluster implements Node {
+export class PodCluster implements Node {
   readonly api = new ApiServer()
   readonly network: PodNetwork
   readonly folder: string
@@ -35,10 +35,10 @@ export class Cluster implements Node {
   }
 
   /** Call it once, in a process that was started with `ISOLATED`. The cluster ends with that process. */
-  static async start(): Promise<Cluster> {
+  static async start(): Promise<PodCluster> {
     const folder = mkdtempSync(join(tmpdir(), 'leasehold-pods-'))
     process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
-    const cluster = new Cluster(await PodNetwork.create(folder), folder)
+    const cluster = new PodCluster(await PodNetwork.create(folder), folder)
     const readyReplicas = () => [...cluster.pods.values()].filter(({ ready }) => ready).length
     const api = [{ host: '127.0.0.1', port: await cluster.api.listen(readyReplicas) }]
     const address = await cluster.network.addService(new Map([[443, () => api]]))

@@ -7,7 +7,7 @@ import type { ClusterBody } from '#server/cli/commands/cluster.js'
 import t, { type Test } from '#tap'
 import { etcdctl } from '../../etcd/real/deployment.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
-import { Cluster } from './cluster.js'
+import { PodCluster } from './cluster.js'
 import { NODE_ADDRESS } from './network.js'
 import { Pod } from './pod.js'
 import { Release } from './release.js'
@@ -17,7 +17,7 @@ import { CONFIG, Workload } from './workload.js'
 
 t.setTimeout(900_000)
 
-const cluster = await Cluster.start()
+const cluster = await PodCluster.start()
 const release = new Release(cluster)
 const workload = new Workload(cluster, release)
 const { ca } = new CertificateFiles(t).write('ca', release.authority, [release.authority])

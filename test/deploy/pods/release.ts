@@ -1,7 +1,7 @@
 /** Helm's part: installs, upgrades and rolls back the rendered chart, in the order of `--wait --wait-for-jobs`. */
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { type KubeObject, objectOf, REQUIRED_VALUES, render } from '../render.js'
-import type { Cluster } from './cluster.js'
+import type { PodCluster } from './cluster.js'
 import { NAMESPACE } from './network.js'
 import type { Spec } from './volumes.js'
 
@@ -15,11 +15,11 @@ export class Release {
   readonly url = `https://${HOST}:7420`
   readonly authority = new CertificateAuthority('members')
   readonly adminKey = 'admin-key-'.repeat(4)
-  readonly #cluster: Cluster
+  readonly #cluster: PodCluster
   readonly #revisions: (readonly KubeObject[])[] = []
   #values: object = REQUIRED_VALUES
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: PodCluster) {
     this.#cluster = cluster
   }
 

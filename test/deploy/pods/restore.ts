@@ -5,7 +5,7 @@ import { parse } from 'yaml'
 import { blocksOf } from '../../tour/blocks.js'
 import { ROOT } from '../../tour/pages.js'
 import type { KubeObject } from '../render.js'
-import type { Cluster } from './cluster.js'
+import type { PodCluster } from './cluster.js'
 import { claimPath } from './volumes.js'
 
 const PAGE = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
@@ -14,7 +14,7 @@ const PAGE = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
 export const ETCD_STEPS = [...PAGE.matchAll(/^etcdctl (.*)/gm)].map(([, args]) => args!.split(' '))
 
 /** The runner has no `kubectl exec`, so the step's command replaces its pod's `sleep`. */
-async function runStep(cluster: Cluster, step: 'verify' | 'restore'): Promise<void> {
+async function runStep(cluster: PodCluster, step: 'verify' | 'restore'): Promise<void> {
   const manifest = blocksOf(PAGE).find(({ note }) => note === 'restore.yaml')!.text
   const items: KubeObject[] = parse(manifest, { merge: true }).items
   const [pod, ...others] = items.filter(({ metadata }) => metadata.labels!.step === step)
@@ -25,10 +25,10 @@ async function runStep(cluster: Cluster, step: 'verify' | 'restore'): Promise<vo
   await cluster.runJob(step, { template: pod, backoffLimit: 0 })
 }
 
-export const verifyLatestBackup = (cluster: Cluster): Promise<void> => runStep(cluster, 'verify')
+export const verifyLatestBackup = (cluster: PodCluster): Promise<void> => runStep(cluster, 'verify')
 
 /** Deletes the members' volumes first. */
-export function restoreLatestBackup(cluster: Cluster): Promise<void> {
+export function restoreLatestBackup(cluster: PodCluster): Promise<void> {
   for (const { metadata } of cluster.api.list('PersistentVolumeClaim')) {
     if (metadata.name.startsWith('data-'))
       rmSync(claimPath(cluster.folder, metadata.name), { recursive: true, force: true })

@@ -3,7 +3,7 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient, type Lease } from '@leasehold/client'
 import type { Test } from 'tap'
-import type { Cluster } from './cluster.js'
+import type { PodCluster } from './cluster.js'
 import type { Release } from './release.js'
 
 /** `TEST_PAUSE_MS_MAX` raises it, for a machine that is too busy to schedule the members. */
@@ -23,7 +23,7 @@ export const CONFIG = {
 }
 
 export class Workload {
-  readonly #cluster: Cluster
+  readonly #cluster: PodCluster
   readonly #release: Release
   /** The highest token that any client has received. */
   #token = 0
@@ -31,7 +31,7 @@ export class Workload {
   /** Held from the first step to the last, without renewal. */
   #first: Lease | null = null
 
-  constructor(cluster: Cluster, release: Release) {
+  constructor(cluster: PodCluster, release: Release) {
     this.#cluster = cluster
     this.#release = release
   }

@@ -3,25 +3,25 @@ import { ERRORS, EXCEEDED, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { detailOf } from '../../support/replies.js'
-import { type Call, FakeCluster, PER_KEY } from './fixture.js'
+import { type Call, PER_KEY, QuotaCluster } from './fixture.js'
 
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
 const TOKEN_MS = 360_000
 const HOUR = { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 10 * TOKEN_MS }] }
 
-function setup(spec: object = HOUR): FakeCluster {
-  const cluster = new FakeCluster()
+function setup(spec: object = HOUR): QuotaCluster {
+  const cluster = new QuotaCluster()
   cluster.set('q', spec)
   return cluster
 }
 
-function until(cluster: FakeCluster, call: Call, ms = 2_000): Call['outcome'] {
+function until(cluster: QuotaCluster, call: Call, ms = 2_000): Call['outcome'] {
   for (let passed = 0; call.outcome === null && passed < ms; passed++) cluster.clock.advance(1)
   return call.outcome
 }
 
-const left = (cluster: FakeCluster, at: number): unknown => {
+const left = (cluster: QuotaCluster, at: number): unknown => {
   const { fields, code } = until(cluster, cluster.take(at, [['q', 'k']], { mode: TAKE.peek }))!
   return fields[code === OK ? 1 : 2]
 }

@@ -2,10 +2,10 @@
 import { ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, PER_KEY } from './fixture.js'
+import { PER_KEY, QuotaCluster } from './fixture.js'
 
 t.test('takes beyond the waiting limit get OVERLOADED, and all others are served', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   let answered = 0
   const codes = new Map<number, number>()
@@ -30,7 +30,7 @@ t.test('a full batch with long keys and plan names is split into messages that c
     [TAKE.peek, LIMITS.quotaKeyBytesMax, undefined],
     [TAKE.all, 4, plan],
   ] as const) {
-    const cluster = new FakeCluster()
+    const cluster = new QuotaCluster()
     cluster.set('q', { ...PER_KEY, plans: { [plan]: { bandwidths: PER_KEY.bandwidths } } })
     const calls = Array.from({ length: QUOTA_LIMITS.keyBatchMax }, (_, n) =>
       cluster.take(1, [['q', String(n).padStart(keyBytes, 'k'), 1, planName]], { mode }),
@@ -42,7 +42,7 @@ t.test('a full batch with long keys and plan names is split into messages that c
 })
 
 t.test('a take of several keys does not overfill a batch', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const calls = [cluster.take(1, [['q', 'odd']])]
   for (let n = 0; n < QUOTA_LIMITS.keyBatchMax / 2; n++) {
@@ -54,7 +54,7 @@ t.test('a take of several keys does not overfill a batch', async (t) => {
 })
 
 t.test('no timers run while per-key quotas are idle, or after close', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   t.equal(cluster.clock.timers, 0)
   cluster.set('q')
   t.ok(cluster.admits(1, 'k', 60))

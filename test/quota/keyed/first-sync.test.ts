@@ -1,21 +1,21 @@
 /** A member is ready only once it has the per-key buckets, and never waits for them forever. */
 import { type MemberQuotas, QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, MemoryFiles } from './fixture.js'
+import { MemoryFiles, QuotaCluster } from './fixture.js'
 
 const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }
 
-const waits = (cluster: FakeCluster, at: number): boolean => (cluster.services[at] as MemberQuotas).awaitsKeys
+const waits = (cluster: QuotaCluster, at: number): boolean => (cluster.services[at] as MemberQuotas).awaitsKeys
 
 /** Advances time until the member is ready, and returns how long that took. */
-function untilReady(cluster: FakeCluster, at: number): number {
+function untilReady(cluster: QuotaCluster, at: number): number {
   const startedMs = cluster.nowMs
   while (waits(cluster, at) && cluster.nowMs - startedMs < 100_000) cluster.clock.advance(10)
   return cluster.nowMs - startedMs
 }
 
-function withExhaustedKey(members: number): FakeCluster {
-  const cluster = new FakeCluster(members)
+function withExhaustedKey(members: number): QuotaCluster {
+  const cluster = new QuotaCluster(members)
   cluster.set('q', DAILY)
   cluster.admits(0, 'k', 10)
   cluster.clock.advance(3_000)
@@ -61,7 +61,7 @@ t.test('an empty member that leads before its link is up still fetches the bucke
 })
 
 t.test('nothing is awaited without per-key quotas, alone, or in a format without replication', async (t) => {
-  const [shared, alone, old] = [new FakeCluster(), withExhaustedKey(1), withExhaustedKey(2)]
+  const [shared, alone, old] = [new QuotaCluster(), withExhaustedKey(1), withExhaustedKey(2)]
   shared.set('q', { ...DAILY, perKey: false })
   old.format = 2
   for (const cluster of [shared, alone, old]) {
@@ -73,7 +73,7 @@ t.test('nothing is awaited without per-key quotas, alone, or in a format without
 })
 
 t.test('members that start together, without buckets and with one gone, all become ready', async (t) => {
-  const cluster = new FakeCluster(3)
+  const cluster = new QuotaCluster(3)
   cluster.set('q', DAILY)
   cluster.replicas[2]!.partitioned = true
   for (const at of [0, 1]) await cluster.restartWith(at, new MemoryFiles())

@@ -47,7 +47,7 @@ type Drawing = Pick<Replica, 'drawing' | 'drift' | 'onDrawn' | 'draw'>
 
 class FakeReplica implements Peering, Drawing {
   readonly peer: PeerId
-  readonly #cluster: FakeCluster
+  readonly #cluster: QuotaCluster
   readonly #peerListeners = new Set<(from: PeerId, message: Uint8Array) => void>()
   readonly run = 1
   drawing = false
@@ -59,7 +59,7 @@ class FakeReplica implements Peering, Drawing {
   /** While true, all messages to and from this member are lost. */
   partitioned = false
 
-  constructor(peer: PeerId, cluster: FakeCluster) {
+  constructor(peer: PeerId, cluster: QuotaCluster) {
     this.peer = peer
     this.#cluster = cluster
   }
@@ -169,7 +169,7 @@ class FakeReplica implements Peering, Drawing {
   }
 }
 
-export class FakeCluster {
+export class QuotaCluster {
   readonly clock = new VirtualClock()
   readonly random: SeededRandom
   readonly quotas = new Map<string, QuotaView>()

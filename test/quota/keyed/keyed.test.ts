@@ -4,7 +4,7 @@ import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { detailOf, takenOf } from '../../support/replies.js'
-import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
+import { isDenied, type Outcome, PER_KEY, QuotaCluster } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
@@ -27,7 +27,7 @@ interface Tally {
 }
 
 /** Runs the streams for `forMs`, and tallies the outcomes per key. */
-function play(cluster: FakeCluster, streams: readonly Stream[], forMs: number, everyStep = (_ms: number) => {}) {
+function play(cluster: QuotaCluster, streams: readonly Stream[], forMs: number, everyStep = (_ms: number) => {}) {
   const tallies = new Map<string, Tally>()
   const due = streams.map(({ perS }) => (1_000 / perS) * cluster.random.next())
   const done = (tally: Tally) => (outcome: Outcome) => {
@@ -56,7 +56,7 @@ function spread(key: string, perS: number): Stream[] {
 }
 
 t.test('keys above the limit are held to it, and keys below it are never denied', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const seconds = scaled(40, 4)
   const streams = [
@@ -82,7 +82,7 @@ t.test('keys above the limit are held to it, and keys below it are never denied'
 })
 
 t.test('a fast-refilling limit is exceeded by at most one burst per leader change', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const seconds = 30
   const streams = [
@@ -108,7 +108,7 @@ t.test('a fast-refilling limit is exceeded by at most one burst per leader chang
 })
 
 t.test('lost messages neither exceed the limit nor cause denials below it', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const seconds = scaled(20, 8)
   const streams = [...spread('hot', 600), { key: 'half', at: 1, perS: 45 }]
@@ -123,7 +123,7 @@ t.test('lost messages neither exceed the limit nor cause denials below it', asyn
 })
 
 t.test('without a leader, takes wait, then fail with NO_QUORUM or are admitted if the quota fails open', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('open', { ...PER_KEY, whenUnavailable: 'allow' })
   cluster.set('shade', { ...PER_KEY, shadow: true })
@@ -146,7 +146,7 @@ t.test('without a leader, takes wait, then fail with NO_QUORUM or are admitted i
 
 t.test('a take that waits for a leader is served by the next one, even if that is its own member', async (t) => {
   for (const next of [1, 2]) {
-    const cluster = new FakeCluster()
+    const cluster = new QuotaCluster()
     cluster.set('q')
     cluster.elect(null)
     const call = cluster.take(1, [['q', 'heavy', 60]])
@@ -160,7 +160,7 @@ t.test('a take that waits for a leader is served by the next one, even if that i
 })
 
 t.test('a response from a deposed leader is ignored', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.delayMs = 40
   const call = cluster.take(1, [['q', 'heavy', 60]])
@@ -173,7 +173,7 @@ t.test('a response from a deposed leader is ignored', async (t) => {
 })
 
 t.test('a denial has a retry time, and is cached until then', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   t.ok(cluster.admits(1, 'k', 100))
   const sentBefore = cluster.sent.length
@@ -193,7 +193,7 @@ t.test('a denial has a retry time, and is cached until then', async (t) => {
 })
 
 t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('r', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
   const until = (call: { outcome: Outcome | null }) => {
@@ -240,7 +240,7 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
 })
 
 t.test('unused tokens are returned only once', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('r', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 1 }] })
   t.ok(cluster.admits(1, 'k', 60))
@@ -262,7 +262,7 @@ t.test('unused tokens are returned only once', async (t) => {
 })
 
 t.test('invalid takes are rejected before anything is taken', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('plain', { bandwidths: PER_KEY.bandwidths })
   const rejection = async (quota: string, key: string | null, cost = 1) => {
@@ -277,7 +277,7 @@ t.test('invalid takes are rejected before anything is taken', async (t) => {
 })
 
 t.test('a member catches up with committed changes before it rejects a take as invalid', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.unapplied.push(() => cluster.set('fresh'))
   const calls = [cluster.take(1, [['fresh', 'k']]), cluster.take(2, [['fresh', 'k', 101]])]
   t.same(
@@ -293,7 +293,7 @@ t.test('a member catches up with committed changes before it rejects a take as i
 })
 
 t.test('a key that is mapped to another quota takes from that quota', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('gold', { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
   cluster.set('q', { ...PER_KEY, keys: [['vip', 'gold']] })
   const before = cluster.draws
@@ -316,7 +316,7 @@ t.test('a key that is mapped to another quota takes from that quota', async (t) 
 })
 
 t.test('every member reports the top keys of the whole cluster', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   cluster.set('r')
   const streams = [...spread('big', 300), { key: 'mid', at: 2, perS: 100 }, { key: 'small', at: 1, perS: 10 }]
@@ -335,7 +335,7 @@ t.test('every member reports the top keys of the whole cluster', async (t) => {
 })
 
 t.test('a changed limit takes effect, and a deleted quota is forgotten', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q')
   const streams = spread('hot', scaled(900, 300))
   play(cluster, streams, 5_000)

@@ -4,13 +4,13 @@ import { EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
-import { FakeCluster, MemoryFiles, PER_KEY } from './fixture.js'
+import { MemoryFiles, PER_KEY, QuotaCluster } from './fixture.js'
 
 const LIMIT = 100
 
 /** Members with files, and a limit so slow that nothing is refilled during a test. */
 async function setup() {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 86_400_000, burst: LIMIT }] })
   const files = cluster.services.map(() => new MemoryFiles())
   const restart = (at: number, memberFiles = files[at]!) => {

@@ -2,10 +2,10 @@
 import { OK } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, type Outcome, PER_KEY } from './fixture.js'
+import { type Outcome, PER_KEY, QuotaCluster } from './fixture.js'
 
 t.test('the next leader continues from the replicated buckets', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   cluster.set('fast')
   t.ok(cluster.admits(1, 'customer', 9))
@@ -26,7 +26,7 @@ t.test('the next leader continues from the replicated buckets', async (t) => {
 })
 
 t.test('a follower that restarts or misses a message gets a full sync', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   t.ok(cluster.admits(0, 'early', 10))
   cluster.clock.advance(5 * QUOTA_LIMITS.syncMs)
@@ -51,7 +51,7 @@ t.test('a follower that restarts or misses a message gets a full sync', async (t
 })
 
 t.test('usage replicated under the old limit counts under the new one at the next leader', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   const aDay = (tokens: number) => cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens, perMs: 86_400_000 }] })
   aDay(8)
   t.ok(cluster.admits(0, 'customer', 8))
@@ -63,7 +63,7 @@ t.test('usage replicated under the old limit counts under the new one at the nex
 })
 
 t.test('new usage is replicated within a second, even during a long full sync', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   const count = 1.5 * QUOTA_LIMITS.keyRowsPerTick
   for (let n = 0; n < count; n++) cluster.admits(0, `early-${n}`, 1)
@@ -86,7 +86,7 @@ t.test('a slow leader never charges a key twice, even if the limit changes meanw
   for (const latencyMs of [100, 130, 200])
     for (const changedMs of [50, 170, 330])
       for (const next of [0, 2]) {
-        const cluster = new FakeCluster()
+        const cluster = new QuotaCluster()
         cluster.set('q', aDay(8))
         let given = 0
         const take = (ms: number) => {
@@ -109,7 +109,7 @@ t.test('a slow leader never charges a key twice, even if the limit changes meanw
 })
 
 t.test('a follower that missed a message requests a full sync, and can then take over on its own', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   for (const partitioned of [false, true, false]) {
     cluster.replicas[1]!.partitioned = partitioned

@@ -3,7 +3,7 @@ import { ERRORS, EXCEEDED, OK, OPERATIONS, TAKE, TAKEN } from '@leasehold/protoc
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { detailOf, takenOf } from '../../support/replies.js'
-import { FakeCluster, type Options, PER_KEY } from './fixture.js'
+import { type Options, PER_KEY, QuotaCluster } from './fixture.js'
 
 const HOUR_MS = 3_600_000
 const hourly = (tokens: number) => ({ tokens, perMs: HOUR_MS })
@@ -19,7 +19,7 @@ const PLANS = {
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
 function setup() {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', PLANS)
   const take = (at: number, cost: number, plan?: string, options: Options = {}) => {
     const call = cluster.take(at, [['q', 'k', cost, plan]], options)
@@ -114,7 +114,7 @@ t.test('a plan assigned to a key overrides the plan that a take names', async (t
 })
 
 t.test('a follower that becomes the leader does not deny a pending take by a former plan', async (t) => {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.set('q', { perKey: true, bandwidths: ['1/h'], plans: { pro: { bandwidths: ['100/h'] } } })
   cluster.elect(null)
   const takes = [cluster.take(1, [['q', 'k']]), cluster.take(1, [['q', 'k']])]

@@ -3,7 +3,7 @@ import { ADJUSTED, EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { withDecisions } from '../../support/decisions.js'
-import { type Call, FakeCluster, type Outcome, PER_KEY } from './fixture.js'
+import { type Call, type Outcome, PER_KEY, QuotaCluster } from './fixture.js'
 
 const MONTH_MS = 30 * 86_400_000
 const bandwidths = [
@@ -15,7 +15,7 @@ const summary = ({ limits }: Pick<ReturnType<typeof decode>, 'limits'>) =>
   limits?.map(({ name, remaining, exhausted }) => `${name} ${remaining}${exhausted ? ' exhausted' : ''}`).join(', ')
 
 function setup(spec: object = {}) {
-  const cluster = new FakeCluster()
+  const cluster = new QuotaCluster()
   cluster.format = 5
   cluster.set('q', { perKey: true, bandwidths, ...spec })
   const outcomeOf = (call: Call) => {
