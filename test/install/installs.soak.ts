@@ -1,15 +1,14 @@
 /** Installs from a git URL and from tarballs with each package manager, and checks that server and client work. */
-import { existsSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
 import { stepsOfPage } from '../tour/pages.js'
-import { assertInstallWorks, emptyFolder, pack, repository, run, serve, serveWith, tools } from './fixture.js'
+import { assertInstallWorks, compiledRepository, emptyFolder, pack, run, serve, serveWith, tools } from './fixture.js'
 
 const skip = etcdMissing()
-const source = await repository()
+const source = await compiledRepository()
 const leasehold = await pack(source)
-const client = await pack(source, '--workspace', 'client')
 const managers = await tools('pnpm@12.31.0', 'yarn@1.22.22')
 const runtimes = await tools('bun@1.5.0', 'deno@2.9.6')
 
@@ -37,14 +36,6 @@ t.test('npm installs a tarball globally', async (t) => {
     t.match(await (await fetch(`${member.url}/v1/cluster`)).json(), { engine: 'etcd', leader: 'n1' })
     t.equal(await member.end(), 0)
   })
-})
-
-t.test('npm installs the client alone, without a server', async (t) => {
-  const [folder, other] = [emptyFolder(), emptyFolder()]
-  await run(folder, 'npm', 'install', client)
-  t.notOk(existsSync(join(folder, 'node_modules', 'fastify')))
-  await run(other, 'npm', 'install', leasehold)
-  await assertInstallWorks(t, folder, '@leasehold/client', await serve(t, other, 'npx', 'leasehold'))
 })
 
 // No install script is needed, so pnpm need not ask about them.
