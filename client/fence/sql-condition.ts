@@ -16,6 +16,10 @@ export interface Target {
 const INT32_MAX = 2 ** 31 - 1
 const UINT32_MAX = 2 ** 32 - 1
 
+/** Without a dialect, numbered placeholders suggest PostgreSQL, but the SQL must also work on SQLite. */
+export const assumesPostgres = ({ dialect, numbered }: Target): boolean =>
+  dialect === 'postgres' || (dialect === undefined && numbered)
+
 /** All three databases accept this type in a cast. */
 const asNumber = (operand: string): string => `CAST(${operand} AS DECIMAL(20))`
 
@@ -23,14 +27,22 @@ const asNumber = (operand: string): string => `CAST(${operand} AS DECIMAL(20))`
  * SQL condition: `column` holds no higher fencing token than `token`, for which `operand` stands in the statement.
  *
  * Without a cast, a TEXT column would be compared as text, in which '10' is lower than '9'. PostgreSQL needs the cast
- * on the column. Elsewhere it is on the operand, because SQLite would cast corrupt text to 0, which fences nothing.
+ * on the column, and to BIGINT, because its cast to DECIMAL rounds a float to 15 digits. Elsewhere the cast is on the
+ * operand, because SQLite would cast corrupt text to 0, which fences nothing.
  */
-export function notFenced({ dialect, numbered }: Target, column: string, operand: string, token: number): string {
-  if (dialect === 'postgres' || (dialect === undefined && numbered))
-    return `(${column} IS NULL OR ${asNumber(column)} <= ${asNumber(operand)})`
-  const stored = dialect === 'mysql' && token > INT32_MAX ? unclamped(column) : column
+export function notFenced(target: Target, column: string, operand: string, token: number): string {
+  if (assumesPostgres(target)) return `(${column} IS NULL OR CAST(${column} AS BIGINT) <= CAST(${operand} AS BIGINT))`
+  const stored = target.dialect === 'mysql' && token > INT32_MAX ? unclamped(column) : column
   return `(${column} IS NULL OR ${stored} <= ${asNumber(operand)})`
 }
+
+/**
+ * SQL expression: the value of `placeholder`, for which PostgreSQL then infers the type of `column`. A placeholder has
+ * one type in a whole statement, so after a direct cast, `INSERT ... SELECT $1` could store it only in a column of the
+ * cast's type. With COALESCE, a NULL value would pass the fence.
+ */
+export const typedLike = (target: Target, column: string, placeholder: string): string =>
+  assumesPostgres(target) && target.numbered ? `CASE WHEN FALSE THEN ${column} ELSE ${placeholder} END` : placeholder
 
 /**
  * Outside strict mode, MySQL stores a token that overflows a 32-bit column as the column's maximum, which stale tokens

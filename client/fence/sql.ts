@@ -5,7 +5,7 @@
 
 import { invalidArgument } from '../errors.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
-import { exactly, isColumn, notFenced, type SqlDialect } from './sql-condition.js'
+import { assumesPostgres, exactly, isColumn, notFenced, type SqlDialect, typedLike } from './sql-condition.js'
 import { type AnyToken, checkedGrant } from './token.js'
 
 /** A value that can be bound to a statement parameter. */
@@ -72,7 +72,8 @@ export interface SqlFence {
   remove(key: Row, token: AnyToken): SqlStatement
   /**
    * Builds only the WHERE condition, for a custom statement. That statement must also set the token column.
-   * Column names are unqualified, so the table may have an alias.
+   * Column names are unqualified, so the table may have an alias. On PostgreSQL, the placeholder has the type of the
+   * token column, and the statement may use it again.
    * @param first - Number of the condition's placeholder in the `'$'` style. Defaults to 1.
    */
   predicate(token: AnyToken, first?: number): SqlStatement
@@ -167,11 +168,12 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     const matches = equalities(checkedKey(key), bind, qualified)
     return `WHERE ${[...matches, ...writable(checkedToken(token), bind, qualified)].join(' AND ')}`
   }
-  /** It cannot qualify names. The default name needs no quotes in any database, and others in double quotes are checked. */
+  /** It cannot qualify names, so those in double quotes are checked. Without quotes, the default name works on MySQL too. */
   const predicate = (token: number, bind: Bind): string => {
     const checks: string[] = []
-    const conditions = writable(token, bind, (name) => {
-      if (name === DEFAULT_TOKEN_COLUMN) return name
+    const bindTyped: Bind = (value) => typedLike(target, column, bind(value))
+    const conditions = writable(token, bindTyped, (name) => {
+      if (name === DEFAULT_TOKEN_COLUMN && !assumesPostgres(target)) return name
       if (standard) checks.push(isColumn(name))
       return quoted(name)
     })

@@ -15,7 +15,7 @@ import { scratch } from '../../support/process.js'
 export interface Connection {
   /** Runs a statement, and returns the driver's count of affected rows. */
   run(text: string, values?: readonly SqlValue[]): Promise<number>
-  rows(text: string): Promise<Record<string, unknown>[]>
+  rows(text: string, values?: readonly SqlValue[]): Promise<Record<string, unknown>[]>
   close(): unknown
 }
 
@@ -91,7 +91,7 @@ export async function startPostgres(t: Test): Promise<Database> {
     await client.connect()
     return {
       run: async (text, values = []) => (await client.query(text, [...values])).rowCount ?? 0,
-      rows: async (text) => (await client.query(text)).rows,
+      rows: async (text, values = []) => (await client.query(text, [...values])).rows,
       close: () => client.end(),
     }
   }
@@ -119,7 +119,7 @@ export async function startMariaDb(t: Test): Promise<Record<'execute' | 'query',
     return {
       run: async (text, values = []) =>
         (await client[method as 'execute']<ResultSetHeader>(text, [...values]))[0].affectedRows,
-      rows: async (text) => (await client.query<RowDataPacket[]>(text))[0],
+      rows: async (text, values = []) => (await client.query<RowDataPacket[]>(text, [...values]))[0],
       close: () => client.end(),
     }
   }
@@ -148,7 +148,7 @@ const SQLITE_DRIVERS = {
     const database = new (require('node:sqlite').DatabaseSync)(path)
     return {
       run: async (text, values = []) => database.prepare(text).run(...values).changes,
-      rows: async (text) => database.prepare(text).all(),
+      rows: async (text, values = []) => database.prepare(text).all(...values),
       close: () => database.close(),
     }
   },
@@ -156,7 +156,7 @@ const SQLITE_DRIVERS = {
     const database = new (require('node-sqlite3-wasm').Database)(path)
     return {
       run: async (text, values = []) => database.run(text, values).changes,
-      rows: async (text) => database.all(text),
+      rows: async (text, values = []) => database.all(text, values),
       close: () => database.close(),
     }
   },

@@ -6,12 +6,14 @@ import t from '#tap'
 import { createSqlite, serverMissing, startMariaDb, startPostgres } from './databases.js'
 import { checkNodeExamples, checkSqlAlchemy } from './guide.js'
 import { checkMistakes } from './mistakes.js'
+import { checkCustomStatements } from './postgres-statements.js'
 import { checkSqlFence } from './suite.js'
 
 t.test('PostgreSQL', { skip: serverMissing('initdb') ?? false }, async (t) => {
   const database = await startPostgres(t)
   await t.test('pg', (t) => checkSqlFence(t, database))
   await t.test('without a dialect', (t) => checkSqlFence(t, { ...database, options: { parameters: '$' } }))
+  await t.test('custom statements', (t) => checkCustomStatements(t, database))
   await t.test('mistakes', (t) => checkMistakes(t, database))
   await t.test("the guide's examples for Node.js", (t) => checkNodeExamples(t, database))
   await checkSqlAlchemy(t, database)
