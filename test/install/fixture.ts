@@ -19,6 +19,7 @@ t.teardown(() => rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }
 /** The environment of a user's shell, without the variables that the test runner and npm set. */
 const env = {
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(NODE_|LEASEHOLD_|npm_|TAP)/.test(name))),
+  NODE_EXTRA_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS,
   npm_config_prefer_offline: 'true',
   DENO_NO_UPDATE_CHECK: '1',
   NO_COLOR: '1',
