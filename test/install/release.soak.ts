@@ -154,8 +154,8 @@ with leasehold.Client("${url}").lease("job", ttl=60, wait=60) as lease: print(le
   })
 
   await t.test('a failed check leaves no files', async (t) => {
-    await run(clone, 'npm', 'pkg', 'set', 'types=./missing.d.ts')
-    await t.rejects(release(), /publint.*missing\.d\.ts/s)
+    await run(clone, 'npm', 'pkg', 'set', 'bin.leasehold=missing.js')
+    await t.rejects(release(), /publint.*missing\.js/s)
     t.notOk(existsSync(output))
     t.same(readdirSync(temporary), [])
   })
