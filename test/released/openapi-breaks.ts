@@ -53,11 +53,17 @@ export function breaksBetween(before: Document, after: Document): string[] {
   ]
 }
 
-/** The paths, with each referenced schema copied next to its `$ref`. */
+/** The paths, with each referenced schema copied next to its `$ref`. Equal references share their copy. */
 function inlined({ paths, components }: Document): Document['paths'] {
-  const inline = (_: string, value: Schema | null) =>
-    value?.$ref === undefined ? value : { ...components.schemas[value.$ref.split('/').at(-1)!], ...value }
-  return JSON.parse(JSON.stringify(paths, inline))
+  const copies = new Map<string, Schema>()
+  const copy = <T>(value: T): T => JSON.parse(JSON.stringify(value), inline)
+  const inline = (_: string, value: Schema | null) => {
+    if (!value?.$ref?.startsWith('#/components/schemas/')) return value
+    const key = JSON.stringify(value)
+    if (!copies.has(key)) copies.set(key, { ...copy(components.schemas[value.$ref.split('/').at(-1)!]), ...value })
+    return copies.get(key)
+  }
+  return copy(paths)
 }
 
 const within = (place: string, breaks: readonly string[]): string[] => breaks.map((one) => `${place} ${one}`)
@@ -102,7 +108,12 @@ function alternativesOf(schema: Schema): Schema[] {
   return schema.anyOf?.flatMap(alternativesOf) ?? schema.enum?.map((value) => ({ ...schema, const: value })) ?? [schema]
 }
 
+/** The last comparison of each schema. Hundreds of responses share that of errors. */
+const compared = new WeakMap<Schema, { after: Schema; direction: Direction; breaks: string[] }>()
+
 function compareSchemas(before: Schema, after: Schema, direction: Direction): string[] {
+  const last = compared.get(before)
+  if (last?.after === after && last.direction === direction) return last.breaks
   const [were, are] = [alternativesOf(before), alternativesOf(after)]
   const lost = were.flatMap((was) => {
     const candidates = are.filter((is) => is.type === was.type && (is.const === undefined || is.const === was.const))
@@ -112,7 +123,9 @@ function compareSchemas(before: Schema, after: Schema, direction: Direction): st
     return closest ?? [`can no longer be ${was.const ?? was.type}`]
   })
   const gained = direction === 'request' ? [] : are.filter((is) => !were.some((was) => was.type === is.type))
-  return [...lost, ...gained.map(({ type }) => `can now be ${type}`)]
+  const breaks = [...lost, ...gained.map(({ type }) => `can now be ${type}`)]
+  compared.set(before, { after, direction, breaks })
+  return breaks
 }
 
 function compareAlternatives(before: Schema, after: Schema, direction: Direction): string[] {

@@ -1,12 +1,12 @@
 /** Clients that were generated from a release's OpenAPI document keep working, also if they are generated again. */
 import t from '#tap'
-import { scratch, serving } from '../support/process.js'
+import { servingAtMidMonth } from './clock.js'
 import { breaksBetween, type Document } from './openapi-breaks.js'
 import { RELEASES, releasedText } from './releases.js'
 
 /** Changes that the release of `format` made, and on which its own clients depend. Add no more. */
 const RELEASED_CHANGES = [
-  // One Problem type describes all errors. Each code still has its fields (http.long.ts).
+  // One Problem type describes all errors. Each code still has its fields (http-programs.ts).
   {
     format: 4,
     pattern: /problem\+json (holder|remainingMs|meta|replayed|token|reason|remaining|limit|resetMs) became optional$/,
@@ -23,7 +23,7 @@ const RELEASED_CHANGES = [
 ]
 
 t.test("the document is compatible with each release's", async (t) => {
-  const served = await serving(t, scratch(t))
+  const served = await servingAtMidMonth(t)
   const document = (await (await fetch(`${served.url}/openapi.json`)).json()) as Document
   for (const { version, format } of RELEASES) {
     const isNew = (found: string) => !RELEASED_CHANGES.some((one) => one.format > format && one.pattern.test(found))

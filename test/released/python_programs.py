@@ -1,16 +1,16 @@
-"""Programs that use what each release of the Python client documented. Usage: python_programs.py URL VERSION."""
+"""Programs that use what each release of the Python client documented. Usage: python_programs.py URL VERSION..."""
 
 import asyncio
 import os
 import sys
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from unittest import TestCase
 from wsgiref.util import setup_testing_defaults
 
 import leasehold
 from leasehold import AsyncClient, Client, LeaseHeldError, LeaseLostError, QuotaExceededError
 
-URL, VERSION = sys.argv[1:]
+URL, *VERSIONS = sys.argv[1:]
 HANG = 120
 KEY = str(os.getpid())
 raises = TestCase().assertRaises
@@ -90,5 +90,41 @@ def program_of_0_4_0(client):
     assert statuses == ["200", "429"]
 
 
-with Client(URL, name="billing", timeout=HANG) as client:
-    {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0}[VERSION](client)
+def program_of_0_5_0(client):
+    from leasehold.middleware import WSGIRateLimit
+
+    first, second = (client.run_once(f"nightly/{KEY}", lambda _: "sent", at_least=3600) for _ in range(2))
+    assert (first.ran, first.value, second.ran) == (True, "sent", False)
+    client.lead("leader", lambda _: "stop", ttl=3600, renew_for=7200)
+
+    assert leasehold.partition_of("acme", 1000) == 357
+    states = []
+    client.partitions(
+        "orders",
+        lambda _partition, _lease, _ending, state: states.append(state) or "stop",
+        count=1,
+        ttl=3600,
+        setup=lambda partition, _lease, _ending: f"state {partition}",
+        cleanup=lambda _partition, _lease, state: states.append(state),
+    )
+    assert states == ["state 0", "state 0"]
+
+    client.set_quota("billed", per_key=True, allowances="100/month", plans={"pro": {"allowances": "1000/month"}})
+    billed = client.quota("billed")
+    WSGIRateLimit(lambda *_: [], billed, key=lambda _: KEY, when_forbidden="deny")
+    billed.set_plan(KEY, "pro")
+    assert billed.take(200, key=KEY, fail_open=True).charged == 200
+    billed.reset(KEY, only="month")
+    billed.reserve(50, key=KEY)
+    assert [(row.used, row.reserved) for row in billed.get_key(KEY).usage] == [(50, 50)]
+    assert client.delete_quota("billed", keep_usage=True)
+    [row] = billed.usage(key=KEY)
+    assert [(part.plan, part.cleared, part.cleared_reserved) for part in row.plans] == [("pro", 200, 0)]
+    assert not list(billed.usage(ended_since=datetime(2026, 12, 1, tzinfo=timezone.utc)))
+    assert [(one.key, one.plan, one.anchor) for one in billed.assignments()] == [(KEY, "pro", None)]
+    assert [client.delete_quota("billed") for _ in range(2)] == [True, False]
+
+
+for version in VERSIONS:
+    with Client(URL, name="billing", timeout=HANG) as client:
+        {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0, "0.5.0": program_of_0_5_0}[version](client)

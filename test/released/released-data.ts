@@ -2,17 +2,34 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import { inProcess, leasehold, scratch, serving } from '../support/process.js'
+import { inProcess, scratch } from '../support/process.js'
 import { waitFor } from '../support/until.js'
-import { clockAt } from './clock.js'
+import { servingAt } from './clock.js'
 import { BILLING_KEY, type Format3State, format3StateAt } from './format3-workload.js'
 import { type Format4State, format4StateAt } from './format4-workload.js'
-import { type Format5State, format5StateAt, grantOnce, monthlyUsage, take, takeOnce } from './format5-workload.js'
+import {
+  type Format5State,
+  format5StateAt,
+  grantOnce,
+  monthlyUsage,
+  TIERS,
+  take,
+  takeOnce,
+} from './format5-workload.js'
+import {
+  acquireInSequence,
+  BILLED,
+  BILLED_SPEC,
+  type Format6State,
+  format6StateAt,
+  PRUNED,
+  reserveOnce,
+} from './format6-workload.js'
 import { type Release, releasedFile, releasedText } from './releases.js'
 import { ADMIN_KEY, request, type State, stateAt } from './workload.js'
 
-export type Format4Data = State & Format3State & Format4State
-export type Format5Data = Format4Data & Format5State
+/** What a release served. It lacks the parts of later formats. */
+type Seen = State & Format3State & Format4State & Format5State & Format6State
 
 /** The tokens of each key where per-key usage is not kept: in a backup, and in etcd. */
 export const UNUSED_KEYS = { acme: 1_000, globex: 100, bücher: 100 }
@@ -29,10 +46,13 @@ const PATIENT = ['--timeout', '2m']
 const DOWNTIME_MS = 600_000
 
 /** The data that one release wrote, and the state that it served at the time. */
-export class ReleasedData<S extends State = State> {
+export class ReleasedData<S extends State = Seen> {
   readonly backup: string
-  readonly seen: { readonly [which in 'stopped' | 'killed' | 'members']: S } & { readonly etcd?: S }
+  readonly seen: { readonly [which in 'stopped' | 'killed' | 'members']: S } & {
+    readonly [which in 'etcd' | 'imported']?: S
+  }
   readonly format: Release['format']
+  readonly #loadedMs = Date.now()
 
   constructor(format: Release['format']) {
     this.format = format
@@ -40,20 +60,9 @@ export class ReleasedData<S extends State = State> {
     this.seen = JSON.parse(releasedText(format, 'seen.json'))
   }
 
-  /** The environment of servers that start this long after the data was written. From format 4, the date matters. */
-  clock(t: Test, laterMs = DOWNTIME_MS): Record<string, string> {
-    return clockAt(Date.parse(String(this.seen.stopped.events.at(-1)!.at)) + laterMs, scratch(t))
-  }
-
-  /** Restores the backup and serves it. Returns the state that the new cluster should have. */
-  async restore(t: Test): Promise<{ readonly url: string; readonly expected: S }> {
-    const [data, clock] = [join(scratch(t), 'data'), this.clock(t)]
-    const restored = await leasehold(['restore', this.backup, '--data', data], clock)
-    t.equal(restored.code, 0, restored.err)
-    const { url } = await serving(t, data, [], clock)
-    const { clusterId } = await request(url, 'GET', '/v1/cluster')
-    const events = this.seen.stopped.events.map((event) => ({ ...event, cursor: `${clusterId}.${event.seq}` }))
-    return { url, expected: { ...this.seen.stopped, events, remaining: UNUSED_KEYS } }
+  /** The date, on a clock that started this long after the data was written. From format 4, it matters. */
+  dateMs(laterMs = DOWNTIME_MS): number {
+    return Date.parse(String(this.seen.stopped.events.at(-1)!.at)) + laterMs + Date.now() - this.#loadedMs
   }
 
   /** Extracts a data directory, and returns its path. */
@@ -61,6 +70,34 @@ export class ReleasedData<S extends State = State> {
     execFileSync('tar', ['-xzf', releasedFile(this.format, `${name}.tar.gz`), '-C', into])
     return join(into, name)
   }
+
+  /** Extracts the directories of members, and returns their paths by name. */
+  unpackMembers(t: Test, names: readonly string[]): Record<string, string> {
+    return Object.fromEntries(names.map((name) => [name, this.unpack(name, scratch(t))]))
+  }
+}
+
+/** Serves the directory of a single server, and checks that it is intact and remains usable. */
+export async function assertOpens(t: Test, format: Release['format'], which: 'stopped' | 'killed'): Promise<void> {
+  const released = new ReleasedData(format)
+  const seen = released.seen[which]
+  const { url } = await servingAt(t, released.dateMs(), { dataPath: released.unpack(which, scratch(t)) })
+  await assertIntact(t, url, format, seen)
+  if (format >= 5) {
+    await request(url, 'DELETE', `${TIERS}/keys/acme`)
+    t.match(await request(url, 'GET', `${TIERS}/keys/acme`), { remaining: 40 }, 'usage from before a change of plan')
+  }
+  await assertUsable(t, url, format, seen)
+  if (format === 2) await assertAuthCanBeEnabled(t, url, seen)
+}
+
+/** Checks everything that the release of `format` served. It also writes, so it passes only once for each cluster. */
+export async function assertIntact(t: Test, url: string, format: Release['format'], expected: Seen): Promise<void> {
+  await assertSameState(t, url, expected)
+  if (format >= 3) await assertSameFormat3State(t, url, expected)
+  if (format >= 4) await assertSameFormat4State(t, url, expected)
+  if (format >= 5) await assertSameFormat5State(t, url, expected)
+  if (format >= 6) await assertSameFormat6State(t, url, expected)
 }
 
 /** Checks that leases, quotas and events are unchanged. A restart may append events. */
@@ -72,7 +109,7 @@ export async function assertSameState(t: Test, url: string, expected: State): Pr
 }
 
 /** `actual` without the fields that the release did not return. Later versions may add fields, but no elements. */
-export function withoutNewFields(actual: unknown, released: unknown): unknown {
+function withoutNewFields(actual: unknown, released: unknown): unknown {
   if (typeof actual !== 'object' || actual === null || typeof released !== 'object' || released === null) return actual
   const known = released as Record<string, unknown>
   if (Array.isArray(actual)) return actual.map((element, i) => withoutNewFields(element, known[i]))
@@ -81,7 +118,7 @@ export function withoutNewFields(actual: unknown, released: unknown): unknown {
 }
 
 /** Pools, shards, key plans, per-key usage, API keys and roles are unchanged, and the roles are enforced. */
-export async function assertSameFormat3State(t: Test, url: string, expected: Format3State): Promise<void> {
+async function assertSameFormat3State(t: Test, url: string, expected: Format3State): Promise<void> {
   const actual = await format3StateAt(url)
   t.same(withoutNewFields(actual.replicated, expected.replicated), expected.replicated, 'pools, plans, keys and roles')
   t.same(actual.remaining, expected.remaining, 'per-key usage')
@@ -91,17 +128,13 @@ export async function assertSameFormat3State(t: Test, url: string, expected: For
   t.match(await acquire('other/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 1, err: /FORBIDDEN/ })
 }
 
-/** Everything that 0.3.0 served is unchanged. */
-export async function assertSameFormat4State(t: Test, url: string, expected: Format4Data): Promise<void> {
-  await assertSameState(t, url, expected)
+async function assertSameFormat4State(t: Test, url: string, expected: Format4State): Promise<void> {
   const { controls } = await format4StateAt(url)
   t.strictSame(withoutNewFields(controls, expected.controls), expected.controls, 'slots, pauses, blocks and routing')
-  await assertSameFormat3State(t, url, expected)
 }
 
-/** Everything that 0.4.0 served is unchanged, retries are not counted again, and the allowances are enforced. */
-export async function assertSameFormat5State(t: Test, url: string, expected: Format5Data): Promise<void> {
-  await assertSameFormat4State(t, url, expected)
+/** Usage is unchanged, retries are not counted again, and the allowances are enforced. */
+async function assertSameFormat5State(t: Test, url: string, expected: Format5State): Promise<void> {
   const { records, clusterEvents } = await format5StateAt(url)
   t.same(withoutNewFields(records, expected.records), expected.records, 'windows, anchors, plans and crashed workers')
   t.match(clusterEvents.slice(0, expected.clusterEvents.length), expected.clusterEvents, 'elections and members')
@@ -113,13 +146,32 @@ export async function assertSameFormat5State(t: Test, url: string, expected: For
   t.match(await take(url, 'globex', 10), { remaining: 0 })
 }
 
+/** Reports are unchanged, open estimates settle under their plans, and a pruned quota returns with its usage. */
+async function assertSameFormat6State(t: Test, url: string, expected: Format6State): Promise<void> {
+  const { reports } = await format6StateAt(url)
+  t.same(withoutNewFields(reports, expected.reports), expected.reports, 'usage reports and assignments')
+  for (const cost of [40, 7]) await (await reserveOnce(url, cost))(cost + 1)
+  const plans = [
+    { plan: null, used: 0, reserved: 0, cleared: 51, clearedReserved: 0 },
+    { plan: 'pro', used: 258, reserved: 0, cleared: 0, clearedReserved: 0 },
+  ]
+  t.match(await request(url, 'GET', `${BILLED}/keys?per=month&key=acme`), { usage: [{ plans }] })
+  await request(url, 'PUT', PRUNED, BILLED_SPEC)
+  t.match(await request(url, 'GET', `${PRUNED}/keys/globex`), { plan: 'pro', anchor: 10, remaining: 700 })
+}
+
 /** Checks that old fencing tokens still renew, retries are deduplicated, new tokens are higher, and pools work. */
-export async function assertUsable(t: Test, url: string, { leases }: State): Promise<void> {
+export async function assertUsable(t: Test, url: string, format: Release['format'], { leases }: State): Promise<void> {
   const tokenOf = (name: string) => leases.find((lease) => lease.name === name)!.token as number
   const renewed = await request(url, 'POST', '/v1/leases/renewed/renew', { token: tokenOf('renewed') })
   t.equal(renewed.remainingMs, 86_400_000)
   const once = { holder: 'host-1', ttlMs: 86_400_000 }
   t.match(await request(url, 'PUT', '/v1/leases/once', once, 'once-only'), { token: tokenOf('once'), replayed: true })
+  if (format >= 6) {
+    await t.rejects(acquireInSequence(url, 1), /STALE/)
+    t.match(await acquireInSequence(url, 2), { token: tokenOf('sequence-2'), replayed: true })
+    await t.rejects(request(url, 'POST', '/v1/leases/kept/renew', { token: tokenOf('kept') }), /LEASE_LOST/)
+  }
   const { token } = await request(url, 'PUT', '/v1/leases/new', { holder: 'host-9' })
   t.ok((token as number) > Math.max(...leases.map((lease) => lease.token as number)), 'fencing tokens keep increasing')
   await assertPoolsWork(t, url)
@@ -130,7 +182,7 @@ export async function assertUsable(t: Test, url: string, { leases }: State): Pro
 }
 
 /** Enables authentication, and checks that renewing an existing lease then requires an API key. */
-export async function assertAuthCanBeEnabled(t: Test, url: string, { leases }: State): Promise<void> {
+async function assertAuthCanBeEnabled(t: Test, url: string, { leases }: State): Promise<void> {
   const { out: key } = await inProcess(['access', 'init', '--url', url, ...PATIENT])
   const renew = ['lease', 'renew', 'renewed', '--token', String(leases.find(({ name }) => name === 'renewed')!.token)]
   t.match(await inProcess([...renew, ...PATIENT], { LEASEHOLD_URL: url }), { code: 1, err: /UNAUTHENTICATED/ })

@@ -9,6 +9,7 @@ export const RELEASES = [
   { version: '0.2.0', format: 3 },
   { version: '0.3.0', format: 4 },
   { version: '0.4.0', format: 5 },
+  { version: '0.5.0', format: 6 },
 ] as const
 
 export type Release = (typeof RELEASES)[number]

@@ -104,7 +104,7 @@ export async function stateAt(url: string): Promise<State> {
   const quotas = await fetchAllPages(url, '/v1/quotas', 'quotas')
   const events = await fetchAllPages(url, '/v1/history', 'events')
   return {
-    leases: leases.map(({ remainingMs, waiters, holders, holderCount, ...stable }) => stable),
+    leases: leases.map(({ remainingMs, waiters, waitingSince, holders, holderCount, ...stable }) => stable),
     quotas: await Promise.all(quotas.map(({ name }) => request(url, 'GET', quota(String(name))).then(withoutTimeLeft))),
     events,
   }

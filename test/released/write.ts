@@ -5,7 +5,8 @@
  * FOLDER receives the data directories of a stopped server, a killed server and three members that were killed
  * together, plus a backup and the state that each of them served. From format 4, it also receives the directories of
  * etcd (which must be on the PATH) and of two members on it, all killed together. From format 5, the servers' clocks
- * start four minutes before the end of a month, and they store the keys of a JWT issuer.
+ * start four minutes before the end of a month, and they store the keys of a JWT issuer. From format 6, it receives
+ * a server that was imported into another etcd, and killed together with it.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { generateKeyPairSync } from 'node:crypto'
@@ -17,6 +18,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
+import type { Client } from '@leasehold/client'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
@@ -24,12 +26,14 @@ import { clockAt } from './clock.js'
 import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
 import { format4StateAt, useControls } from './format4-workload.js'
 import { format5StateAt, MONTH_START_MS, useAllowances, useFormat5Changes } from './format5-workload.js'
-import { ADMIN_KEY, runWorkload, type State, stateAt } from './workload.js'
+import { format6StateAt, takeBackUsage, useFormat6Changes, waitWithKeptRecord } from './format6-workload.js'
+import { RELEASES } from './releases.js'
+import { ADMIN_KEY, DAY_MS, request, runWorkload, type State, stateAt } from './workload.js'
 
 const [checkout, folder] = process.argv.slice(2)
 const format = Number(process.argv[4])
-if (checkout === undefined || folder === undefined || ![2, 3, 4, 5].includes(format))
-  throw new Error('usage: write.js CHECKOUT FOLDER 2|3|4|5')
+if (checkout === undefined || folder === undefined || !RELEASES.some((release) => release.format === format))
+  throw new Error('usage: write.js CHECKOUT FOLDER FORMAT, with a format from releases.ts')
 const command = resolve(checkout, 'node_modules/.bin/leasehold')
 const target = resolve(folder)
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
@@ -39,6 +43,8 @@ const MONTH_LEFT_MS = 240_000
 const clock = format >= 5 ? clockAt(MONTH_START_MS - MONTH_LEFT_MS, scratch) : {}
 const monthEnded = sleep(MONTH_LEFT_MS + 2_000, undefined, { ref: false })
 const issuerFlags = format >= 5 ? await startIssuer() : []
+/** They stay open until their servers have ended. */
+const clients: Client[] = []
 
 /** Serves a key set until this process exits, and returns the flags that make a server fetch it. */
 async function startIssuer(): Promise<string[]> {
@@ -76,7 +82,7 @@ async function end({ child }: Member, signal: NodeJS.Signals): Promise<void> {
   await once(child, 'exit')
 }
 
-function pack(name: string, from = scratch): void {
+function pack(name: string, from = scratch, archive = name): void {
   // Keep this machine's owners and timestamps out of the archive.
   const plain = [
     '--sort=name',
@@ -87,7 +93,7 @@ function pack(name: string, from = scratch): void {
     '--exclude=LOG*',
     '--exclude=*.tmp',
   ]
-  execFileSync('tar', ['-czf', join(target, `${name}.tar.gz`), ...plain, '-C', from, name])
+  execFileSync('tar', ['-czf', join(target, `${archive}.tar.gz`), ...plain, '-C', from, name])
 }
 
 /** Runs the workload of the format at one member, and returns the state as another one serves it. */
@@ -102,14 +108,19 @@ async function fill(url: string, readUrl = url): Promise<State> {
 }
 
 async function fillRest(url: string, readUrl: string): Promise<State> {
-  if (format >= 5) await useAllowances(url, monthEnded).then(() => useFormat5Changes(url))
+  await Promise.all([
+    format >= 5 && useAllowances(url, monthEnded).then(() => useFormat5Changes(url)),
+    format >= 6 && useFormat6Changes(url, monthEnded),
+  ])
+  if (format >= 6) clients.push(await waitWithKeptRecord(url))
   // Early, because per-key usage reaches the disk only every 10 s.
   await useKeys(url)
   if (format >= 4) await useControls(url)
   await runWorkload(url, 15_000)
   const controls = format >= 4 ? await format4StateAt(readUrl) : {}
   const records = format >= 5 ? await format5StateAt(readUrl) : {}
-  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls, records)
+  const reports = format >= 6 ? await format6StateAt(readUrl) : {}
+  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls, records, reports)
 }
 
 function run(...args: string[]): void {
@@ -143,7 +154,7 @@ async function writeCluster(): Promise<State> {
 
 /** The cluster begins as an import, so that etcd holds a snapshot as well as a log. */
 async function writeOnEtcd(): Promise<State> {
-  const ports = await freePorts(5)
+  const ports = await freePorts(6)
   const origin = await serve('origin', ports[4]!)
   await waitUntilReady(origin)
   await enableAccess(origin.url)
@@ -154,12 +165,14 @@ async function writeOnEtcd(): Promise<State> {
   const etcd = await EtcdCluster.start()
   try {
     const members: Member[] = []
-    const start = async (name: string, at: number): Promise<void> => {
+    const start = async (name: string, at: number, more: readonly string[] = []): Promise<void> => {
       const flags = ['--name', name, '--etcd', etcd.endpoints.join(), '--peer-listen', `127.0.0.1:${ports[2 + at]}`]
-      members[at] = await serve(name, ports[at]!, flags)
+      members[at] = await serve(name, ports[at]!, [...flags, ...more])
       await waitUntilReady(members[at]!)
     }
-    await start('m1', 0)
+    const gateway = `127.0.0.1:${ports[5]}`
+    await start('m1', 0, format >= 6 ? ['--gateway-listen', gateway, '--etcd-timeout', '10s'] : [])
+    if (format >= 6) await takeBackUsage(members[0]!.url, `http://${gateway}`, etcd.nodes[0]!)
     await start('m2', 1)
     if (format >= 5) {
       // A slow etcd makes the leader extend offers.
@@ -180,14 +193,38 @@ async function writeOnEtcd(): Promise<State> {
   }
 }
 
+async function writeImported(): Promise<State> {
+  const [port, peerPort] = await freePorts(2)
+  const origin = await serve('imported', port!)
+  await waitUntilReady(origin)
+  const state = await fill(origin.url)
+  await end(origin, 'SIGTERM')
+  const etcd = await EtcdCluster.start()
+  try {
+    const flags = ['--etcd', etcd.endpoints.join(), '--etcd-import', '--peer-listen', `127.0.0.1:${peerPort}`]
+    const server = await serve('imported', port!, flags)
+    await waitUntilReady(server)
+    await request(server.url, 'PUT', '/v1/leases/after-the-import', { holder: 'host-1', ttlMs: DAY_MS })
+    Object.assign(state, await stateAt(server.url), await format5StateAt(server.url))
+    await Promise.all([end(server, 'SIGKILL'), etcd.nodes[0]!.kill()])
+    pack('imported')
+    pack('e1', etcd.folder, 'imported-e1')
+    return state
+  } finally {
+    await etcd.close()
+  }
+}
+
 try {
-  const [stopped, killed, members, etcd] = await Promise.all([
+  const [stopped, killed, members, etcd, imported] = await Promise.all([
     writeSingleServer('stopped', 'SIGTERM'),
     writeSingleServer('killed', 'SIGKILL'),
     writeCluster(),
     format >= 4 ? writeOnEtcd() : undefined,
+    format >= 6 ? writeImported() : undefined,
   ])
-  writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members, etcd })))
+  writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members, etcd, imported })))
 } finally {
+  await Promise.all(clients.map((client) => client.close()))
   rmSync(scratch, { recursive: true, force: true })
 }

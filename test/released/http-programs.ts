@@ -1,9 +1,10 @@
 /** Backward compatibility of the HTTP API: the routes, fields and codes that a release documented. */
 
+import { freePorts } from '#bench/system/ports.js'
 import t, { containing, type Test } from '#tap'
-import { scratch, serving } from '../support/process.js'
+import { waitFor } from '../support/until.js'
 import { servingAtMidMonth } from './clock.js'
-import { DAY_MS } from './workload.js'
+import { DAY_MS, request } from './workload.js'
 
 type Json = Record<string, unknown>
 
@@ -22,7 +23,7 @@ function createExpect(t: Test, url: string) {
 }
 
 t.test('0.1.0: leases', async (t) => {
-  const { url } = await serving(t, scratch(t))
+  const { url } = await servingAtMidMonth(t)
   const expect = createExpect(t, url)
   const acquireBody = { holder: 'host-1', ttlMs: 600_000, waitMs: 0, priority: 0, lockDelayMs: 0, meta: 'm' }
   const key = { 'idempotency-key': '5b2c', 'leasehold-client': 'billing' }
@@ -58,7 +59,7 @@ t.test('0.1.0: leases', async (t) => {
 })
 
 t.test('0.1.0: history and watch', async (t) => {
-  const { url } = await serving(t, scratch(t))
+  const { url } = await servingAtMidMonth(t)
   const expect = createExpect(t, url)
   const key = { 'leasehold-client': 'billing' }
   await expect(200, 'PUT /v1/leases/a%2Fb', { holder: 'host-1', ttlMs: DAY_MS }, { token: 1 }, key)
@@ -82,7 +83,7 @@ t.test('0.1.0: history and watch', async (t) => {
 })
 
 t.test('0.1.0: quotas', async (t) => {
-  const { url } = await serving(t, scratch(t))
+  const { url } = await servingAtMidMonth(t)
   const expect = createExpect(t, url)
   const bandwidths = [{ tokens: 10, perMs: DAY_MS, burst: 20 }]
   const whole = { parent: null, weight: 1, guaranteedPercent: 0, borrow: true, initial: null, perKey: false }
@@ -107,7 +108,7 @@ t.test('0.1.0: quotas', async (t) => {
 })
 
 t.test('0.1.0: cluster routes and rejected requests', async (t) => {
-  const { url } = await serving(t, scratch(t))
+  const { url } = await servingAtMidMonth(t)
   const expect = createExpect(t, url)
   const member = {
     id: 'n1',
@@ -137,7 +138,7 @@ t.test('0.1.0: cluster routes and rejected requests', async (t) => {
 const slow = (burst: number) => ({ bandwidths: [{ tokens: 1, perMs: DAY_MS, burst }] })
 
 t.test('0.2.0: conditions, plans, pools and access control', async (t) => {
-  const expect = createExpect(t, (await serving(t, scratch(t))).url)
+  const expect = createExpect(t, (await servingAtMidMonth(t)).url)
   const spec = { ...slow(10), perKey: true, plans: { pro: slow(100) } }
   const { headers } = await expect(200, 'PUT /v1/quotas/q', spec, spec, { 'if-none-match': '*' })
   await expect(412, 'PUT /v1/quotas/q', spec, { code: 'VERSION_CHANGED' }, { 'if-none-match': '*' })
@@ -171,7 +172,7 @@ t.test('0.2.0: conditions, plans, pools and access control', async (t) => {
 })
 
 t.test('0.3.0: slots, polling, pauses, blocks and pool maps', async (t) => {
-  const expect = createExpect(t, (await serving(t, scratch(t))).url)
+  const expect = createExpect(t, (await servingAtMidMonth(t)).url)
   const shared = { slots: 2, ttlMs: DAY_MS }
   for (const slot of [0, 1]) await expect(200, 'PUT /v1/leases/s', { ...shared, holder: `h${slot}` }, { slot })
   const poll = { 'idempotency-key': 'k', 'leasehold-poll-ms': '1' }
@@ -215,4 +216,62 @@ t.test('0.4.0: allowances, activity and searches', async (t) => {
   await expect(200, 'GET /v1/leases/a/waiters', null, { waiters: [], count: 0 })
   await expect(200, 'GET /v1/history?type=lease&order=newest', null, { events: [{ type: 'granted' }] })
   await expect(200, 'GET /v1/cluster/history', null, { events: Array })
+})
+
+t.test('0.5.0: sequences, kept leases, usage records and waiting takes', async (t) => {
+  const { url } = await servingAtMidMonth(t)
+  const expect = createExpect(t, url)
+  const held = { holder: 'host-1', ttlMs: DAY_MS }
+  const numbered = (numbers: string) => {
+    const sequence = `0123456789abcdef:${numbers}`
+    return { 'leasehold-sequence': sequence, 'idempotency-key': `sequence ${sequence}` }
+  }
+  for (const replayed of [false, true]) await expect(200, 'PUT /v1/leases/a', held, { replayed }, numbered('1:1'))
+  const { headers } = await expect(200, 'PUT /v1/leases/b', held, { token: 2 }, numbered('2:2'))
+  t.ok(Number(headers.get('leasehold-format')) >= 6)
+  await expect(410, 'PUT /v1/leases/a', held, { code: 'STALE' }, numbered('1:1'))
+  await expect(200, 'POST /v1/leases/b/cancel', null, undefined, numbered('2:2'))
+  await expect(200, 'POST /v1/leases/a/release', { token: 1, keepMs: 3_600_000 }, { released: true })
+  await expect(200, 'GET /v1/leases', null, { leases: [{ name: 'a', token: 3, ttlMs: 0 }] })
+
+  const allowances = [{ tokens: 100, per: 'month' }]
+  await expect(200, 'PUT /v1/quotas/q', { perKey: true, allowances, plans: { pro: { allowances } } })
+  await expect(200, 'PUT /v1/quotas/q/keys/acme', { plan: 'pro' })
+  const take = { key: 'acme', cost: 50, estimate: true }
+  const { takenAtMs, estimate } = (await expect(200, 'POST /v1/quotas/q/take', take, { whenUnavailable: 'deny' })).json
+  await expect(200, 'GET /v1/quotas/q/keys/acme', null, { usage: [{ used: 50, reserved: 50 }] })
+  await expect(200, 'POST /v1/quotas/q/settle', { key: 'acme', reserved: 50, actual: 20, takenAtMs, estimate })
+  await expect(200, 'POST /v1/quotas/q/keys/acme/reset?only=month', null, { remaining: 100 })
+  const plans = [{ plan: 'pro', used: 0, reserved: 0, cleared: 20, clearedReserved: 0 }]
+  await expect(200, 'GET /v1/quotas/q/keys?key=acme', null, { usage: [{ plans }] })
+  await expect(200, 'GET /v1/quotas/q/keys?endedSince=2026-12-01T00:00:00Z', null, { usage: [] })
+  await expect(200, 'GET /v1/quotas/q/assignments?limit=5', null, { assignments: [{ key: 'acme', plan: 'pro' }] })
+  const events = [{ change: { kind: 'plan', to: 'pro' } }, { change: { kind: 'reset', tokens: { month: 20 } } }]
+  await expect(200, 'GET /v1/history?holder=acme', null, { events })
+  const records = { usage: 1, plans: 1, anchors: 0 }
+  await expect(200, 'DELETE /v1/quotas/q?keepUsage=true', null, { kept: records })
+  await expect(200, 'DELETE /v1/quotas/q', null, { erased: records })
+
+  await expect(200, 'PUT /v1/quotas/w', { perKey: true, bandwidths: [{ tokens: 1, perMs: 1_800_000 }] })
+  await expect(200, 'POST /v1/quotas/w/take', { key: 'acme' })
+  const behind = { 'leasehold-behind': '2', 'leasehold-retries-within-ms': '1000' }
+  const waits = expect(404, 'POST /v1/quotas/w/take', { key: 'acme', waitMs: 3_600_000 }, undefined, behind)
+  await waitFor('the take waits', async () => (await request(url, 'GET', '/v1/quotas/w/activity')).waiting)
+  const waiting = { takes: 3, longestMs: Number }
+  await expect(200, 'GET /v1/quotas/w/top?order=waiting', null, { keys: [{ key: 'acme', waiting }] })
+  for (const order of ['waiting', 'throttled'])
+    await expect(200, `GET /v1/quotas?order=${order}`, null, { quotas: [{ name: 'w', waiting }] })
+  await expect(200, 'DELETE /v1/quotas/w')
+  await waits
+})
+
+t.test('0.5.0: request IDs in gateway checks', async (t) => {
+  const address = { host: '127.0.0.1', port: (await freePorts(1))[0]! }
+  const gateway = { address, principal: 'gateway', secretFile: undefined, tls: undefined, trustedProxies: undefined }
+  const { url } = await servingAtMidMonth(t, { gateway })
+  await request(url, 'PUT', '/v1/quotas/q', { perKey: true, allowances: [{ tokens: 1, per: 'month' }] })
+  const expect = createExpect(t, `http://127.0.0.1:${address.port}`)
+  const check = 'GET /v1/check/q?trustedHeader=key&requestIdHeader=id&timeoutMs=10000'
+  for (let i = 0; i < 2; i++) await expect(204, check, null, undefined, { key: 'acme', id: 'a'.repeat(16) })
+  await expect(429, check, null, undefined, { key: 'acme', id: 'b'.repeat(16) })
 })

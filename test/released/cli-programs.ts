@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { inProcess, leasehold, type Server, scratch, serving } from '../support/process.js'
 import { waitFor } from '../support/until.js'
-import { servingAtMidMonth } from './clock.js'
+import { servingAt, servingAtMidMonth } from './clock.js'
 
 /** Runs a command line, checks its exit code, and returns its output, parsed if the line has `--json`. */
 type Run = (code: number, line: string, more?: readonly string[]) => Promise<ReturnType<typeof JSON.parse>>
 
-function shell(t: Test, server: Server): Run {
+function shell(t: Test, server: Pick<Server, 'url'>): Run {
   const env = { LEASEHOLD_URL: server.url, LEASEHOLD_CLIENT: 'script', LEASEHOLD_HOLDER: 'host-1' }
   return async (code, line, more = []) => {
     const start = line.startsWith('run') ? leasehold : inProcess
@@ -21,7 +21,7 @@ function shell(t: Test, server: Server): Run {
 }
 
 t.test('0.1.0: lease, history and cluster commands', async (t) => {
-  const run = shell(t, await serving(t, scratch(t)))
+  const run = shell(t, await servingAtMidMonth(t))
   const flags = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 2m --json'
   const granted = { name: 'a/b', holder: 'host-1', token: 1, ttlMs: 3_600_000 }
   t.match(await run(0, `lease acquire a/b ${flags}`), granted)
@@ -57,7 +57,7 @@ t.test('0.1.0: lease, history and cluster commands', async (t) => {
 })
 
 t.test('0.1.0: quotas', async (t) => {
-  const run = shell(t, await serving(t, scratch(t)))
+  const run = shell(t, await servingAtMidMonth(t))
   const more = '--weight 2 --guaranteed 0 --initial 20 --when-unavailable allow'
   await run(0, `quota set api/s --rate 10/24h:20 --rate 100/s ${more}`)
   await run(0, 'quota set api/each --rate 5/m --burst 5 --per-key --key acme=api/s --shadow')
@@ -74,7 +74,7 @@ t.test('0.1.0: quotas', async (t) => {
 })
 
 t.test('0.1.0: running a command under a lease', async (t) => {
-  const run = shell(t, await serving(t, scratch(t)))
+  const run = shell(t, await servingAtMidMonth(t))
   const text =
     'test "$LEASEHOLD_NAME" = job && test "$LEASEHOLD_TOKEN" -gt 0 && test -n "$LEASEHOLD_HOLDER$LEASEHOLD_URL"'
   await run(7, 'run job --ttl 1h --wait 1s --priority 1 -- sh -c', [`${text}; exit 7`])
@@ -103,7 +103,7 @@ t.test('0.1.0: server settings, backup, restore and recovery', async (t) => {
 })
 
 t.test('0.2.0: plans, pools and access control', async (t) => {
-  const run = shell(t, await serving(t, scratch(t)))
+  const run = shell(t, await servingAtMidMonth(t))
   await run(0, 'quota set api --per-key --rate 1/24h:10 --plan pro=1/24h:100 --if-version 0')
   t.match(await run(0, 'quota take api --key acme --plan pro --cost 40 --json'), { remaining: 60 })
   t.match(await run(0, 'quota key api acme --plan pro --json'), { plan: 'pro', remaining: 60 })
@@ -136,7 +136,7 @@ t.test('0.2.0: plans, pools and access control', async (t) => {
 })
 
 t.test('0.3.0: slots, pauses, blocks, cordons, configuration files and backup rotation', async (t) => {
-  const run = shell(t, await serving(t, scratch(t)))
+  const run = shell(t, await servingAt(t, Date.now()))
   const { token } = await run(0, 'lease acquire s --slots 2 --ttl 1h --holder other --json')
   await run(0, 'run s --slots 2 --ttl 1h -- sh -c', ['test "$LEASEHOLD_SLOT" = 1'])
   await run(0, `lease revoke s --token ${token}`)
@@ -183,4 +183,29 @@ t.test('0.4.0: allowances and searches', async (t) => {
   t.match(await run(0, 'lease waiters job --json'), { waiters: [], count: 0 })
   t.match(await run(0, 'history --type granted --principal script --json'), { name: 'job' })
   await run(0, 'history --type cluster')
+})
+
+t.test('0.5.0: assignments, usage records, waiting takes and problems', async (t) => {
+  const run = shell(t, await servingAtMidMonth(t))
+  await run(0, 'quota set api --per-key --allowance 100/month --plan-allowance pro=500/month')
+  const file = join(scratch(t), 'keys.csv')
+  writeFileSync(file, 'key,plan,anchor\nacme,pro,5\n')
+  await run(0, `quota import api ${file} --dry-run`)
+  t.match(await run(0, 'quota assignments api --csv'), /^\ufeff?key,plan,anchor\r?\n$/)
+  await run(0, `quota import api ${file} --retry-for 2m`)
+  t.match(await run(0, 'quota assignments api --json'), { key: 'acme', plan: 'pro', anchor: 5 })
+
+  await run(0, 'quota take api --key acme --cost 200')
+  t.match(await run(0, 'quota reset api acme --only month --json'), { remaining: 500 })
+  t.match(await run(0, 'quota usage api --key acme --json'), { used: 0, cleared: 200, plans: [{ plan: 'pro' }] })
+  t.match(
+    await run(0, 'quota usage api --details --csv'),
+    /,plan,reserved,cleared,clearedReserved,billable\r?\n.*,"pro",0,200,0,200\r?\n$/,
+  )
+  await run(0, 'quota usage api --since 2026-12-01')
+  t.match(await run(0, 'history --holder acme --tail 1 --json'), { change: { kind: 'reset' } })
+  t.match(await run(0, 'quota list --order waiting --json'), { quotas: [] })
+  t.match(await run(0, 'quota top api --order waiting --json'), { keys: [] })
+  t.match(await run(0, 'quota delete api --keep-usage --json'), { kept: { usage: 1, plans: 1, anchors: 1 } })
+  t.match(await run(0, 'status --json'), { problems: Array })
 })

@@ -1,4 +1,4 @@
-/** Data that 0.2.0 wrote (write.ts) opens intact, including its pools, per-key usage, API keys and roles. */
+/** Data that a release wrote (write.ts) opens intact, and remains usable. data.long.ts has the other cases. */
 import { copyFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createTestCluster } from '@leasehold/client/testing'
@@ -6,47 +6,12 @@ import { decodeMap, decodeStates } from '@leasehold/protocol'
 import { PUBLISH_LIMITS } from '@leasehold/server/publish'
 import { encodeCurrentStates, encodeIfChanged } from '#server/publish/encoded-map.js'
 import t from '#tap'
-import { inProcess, scratch, serving } from '../support/process.js'
-import { type Format3State, format3StateAt } from './format3-workload.js'
-import {
-  assertSameFormat3State,
-  assertSameState,
-  assertUsable,
-  ReleasedData,
-  withoutNewFields,
-} from './released-data.js'
-import { type State, stateAt } from './workload.js'
+import { scratch } from '../support/process.js'
+import { assertOpens } from './released-data.js'
+import { RELEASES } from './releases.js'
 
-const released = new ReleasedData<State & Format3State>(3)
-const { seen } = released
-
-for (const which of ['stopped', 'killed'] as const) {
-  t.test(`a server that was ${which}`, async (t) => {
-    const { url } = await serving(t, released.unpack(which, scratch(t)))
-    await assertSameState(t, url, seen[which])
-    await assertSameFormat3State(t, url, seen[which])
-    await assertUsable(t, url, seen[which])
-  })
-}
-
-t.test('a restored backup', async (t) => {
-  const data = join(scratch(t), 'data')
-  const restored = await inProcess(['restore', released.backup, '--data', data])
-  t.equal(restored.code, 0, restored.err)
-  t.match(restored.out, /taken after its last history event/)
-  const verify = ['backup', '--verify', released.backup]
-  t.match(await inProcess(verify), { code: 0, out: /format +3\n.*\ntaken +after its last history event/ })
-  t.match(await inProcess([...verify, '--record', '--url', 'http://127.0.0.1:1']), {
-    code: 1,
-    err: /before 0.3.0 cannot be recorded/,
-  })
-  const { url } = await serving(t, data)
-  const { leases, quotas } = await stateAt(url)
-  t.same(leases, seen.stopped.leases)
-  t.same(quotas, seen.stopped.quotas)
-  const { replicated } = await format3StateAt(url)
-  t.same(withoutNewFields(replicated, seen.stopped.replicated), seen.stopped.replicated)
-})
+const { version, format } = RELEASES.at(-1)!
+t.test(`${version}: a server that was killed`, (t) => assertOpens(t, format, 'killed'))
 
 /** The file in which a 0.2.0 client saved the frames of a 0.2.0 member, for a pool of three workers. */
 const MAP_FILE = new URL('../../released/format3/pool-map', import.meta.url)

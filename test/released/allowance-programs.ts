@@ -4,12 +4,18 @@
  */
 import { createHash } from 'node:crypto'
 import { type Client, createClient } from '@leasehold/client'
-import { ALLOWANCE_FORMAT, type ChainedEvent, type ChainVerifier, type EventBody } from '@leasehold/protocol'
+import {
+  ALLOWANCE_FORMAT,
+  type ChainedEvent,
+  type ChainVerifier,
+  type EventBody,
+  USAGE_RECORD_FORMAT,
+} from '@leasehold/protocol'
 import t from '#tap'
 import { HANG_MS } from '../support/until.js'
 import { releasedLibrary, releasedModule } from './clients.js'
 import { servingAtMidMonth } from './clock.js'
-import { RELEASES } from './releases.js'
+import { RELEASES, releasesSince } from './releases.js'
 import { request } from './workload.js'
 
 for (const release of RELEASES.filter(({ format }) => format < ALLOWANCE_FORMAT)) {
@@ -90,10 +96,13 @@ t.test('usage by plan, and events with details', async (t) => {
   await current.quota('q').reserve(200, { key: 'acme' })
   await current.grantTokens('q', 'acme', 7)
   await current.setKeyAnchor('q', 'acme', 5)
-  const { reserved, cleared, clearedReserved, plans, ...row } = (await current.listUsage('q')).usage[0]!
+  const detailed = (await current.listUsage('q')).usage[0]!
+  const { reserved, cleared, clearedReserved, plans, ...row } = detailed
   t.strictSame([row.used, reserved, cleared, clearedReserved, plans.length], [204, 200, 30, 30, 2])
-  for (const client of released.filter((_, at) => RELEASES[at]!.format >= ALLOWANCE_FORMAT)) {
-    t.strictSame((await client.listUsage('q')).usage, [row])
+  for (const [at, client] of released.entries()) {
+    const { format } = RELEASES[at]!
+    if (format < ALLOWANCE_FORMAT) continue
+    t.strictSame((await client.listUsage('q')).usage, [format < USAGE_RECORD_FORMAT ? row : detailed])
     t.match(await client.getKey('q', 'acme'), { remaining: 703, limit: 907 })
   }
   await released[0]!.deleteQuota('q')
@@ -111,7 +120,8 @@ t.test('usage by plan, and events with details', async (t) => {
   t.strictSame(changesOf(seen[0]!), changes)
   for (const [at, client] of [current, ...released].entries()) {
     const version = RELEASES[at - 1]?.version ?? 'this version'
-    const expected = at === 0 ? seen[0] : seen[0]!.map(({ change, ...event }) => event)
+    const hasDetails = at === 0 || RELEASES[at - 1]!.format >= USAGE_RECORD_FORMAT
+    const expected = hasDetails ? seen[0] : seen[0]!.map(({ change, ...event }) => event)
     t.strictSame(seen[at], expected, `the watch of ${version}`)
     t.strictSame((await client.history().next()).value?.events, expected, `the history of ${version}`)
   }
@@ -129,9 +139,12 @@ t.test('usage by plan, and events with details', async (t) => {
     'a watch over HTTP',
   )
 
-  const verifier = new (releasedModule<{ ChainVerifier: typeof ChainVerifier }>(5, 'verifier.cjs').ChainVerifier)(
-    (previous, event) => createHash('sha256').update(previous, 'hex').update(event).digest('hex'),
-  )
-  for (const event of events) verifier.add(event)
-  t.strictSame([verifier.events, verifier.broken], [changes.length, null], '`history --verify` of 0.4.0')
+  for (const { version, format } of releasesSince('0.4.0')) {
+    const Verifier = releasedModule<{ ChainVerifier: typeof ChainVerifier }>(format, 'verifier.cjs').ChainVerifier
+    const verifier = new Verifier((previous, event) =>
+      createHash('sha256').update(previous, 'hex').update(event).digest('hex'),
+    )
+    for (const event of events) verifier.add(event)
+    t.strictSame([verifier.events, verifier.broken], [changes.length, null], `history --verify of ${version}`)
+  }
 })

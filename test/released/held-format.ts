@@ -5,13 +5,13 @@ import { createClient } from '@leasehold/client'
 import { backupChunks } from '#server/storage/restore/backup.js'
 import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
 import t, { type Test } from '#tap'
-import { inProcess, scratch, serving } from '../support/process.js'
-import { ProcessCluster } from '../support/process-cluster.js'
+import { inProcess, scratch } from '../support/process.js'
 import { HANG_MS } from '../support/until.js'
-import { servingAtMidMonth } from './clock.js'
+import { membersServingAt, servingAt, servingAtMidMonth } from './clock.js'
 import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
 import { METERED, take, useAllowances, useFormat5Changes } from './format5-workload.js'
+import { useFormat6Changes, waitWithKeptRecord } from './format6-workload.js'
 import { assertSameState, ReleasedData } from './released-data.js'
 import { RELEASES } from './releases.js'
 import { shapesIn } from './shapes.js'
@@ -21,16 +21,20 @@ const NAMES = ['n1', 'n2', 'n3']
 const cli = (url: string, ...args: string[]) =>
   inProcess([...args, '--timeout', '2m'], { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
 
+const archivedShapes = new Map<string, Set<string>>()
+
 /** The shapes in these directories that neither the release nor an earlier one wrote. */
 async function unreleasedShapes(t: Test, released: ReleasedData, directories: readonly string[]): Promise<string[]> {
-  const folder = scratch(t)
-  const own = ['stopped', 'killed', ...NAMES].map((name) => released.unpack(name, folder))
-  const earlier = RELEASES.filter(({ format }) => format < released.format)
-  const known = await shapesIn([
-    ...own,
-    ...earlier.map(({ format }) => new ReleasedData(format).unpack('killed', scratch(t))),
-  ])
-  return [...(await shapesIn(directories))].filter((shape) => !known.has(shape))
+  const shapes = await shapesIn(directories)
+  for (const { format } of RELEASES.filter(({ format }) => format <= released.format)) {
+    for (const name of format === released.format ? ['stopped', 'killed', ...NAMES] : ['killed']) {
+      const archive = `${format}/${name}`
+      const known = archivedShapes.get(archive) ?? (await shapesIn([new ReleasedData(format).unpack(name, scratch(t))]))
+      archivedShapes.set(archive, known)
+      for (const shape of known) shapes.delete(shape)
+    }
+  }
+  return [...shapes]
 }
 
 /** The header of a backup and the kinds of its chunks that a reader may not skip. */
@@ -75,39 +79,28 @@ async function useUsageRecords(url: string, key: string): Promise<void> {
   await client.setQuota(key, { bandwidths: ['10/s'], allowances: [] })
 }
 
-for (const format of [2, 3] as const) {
+for (const { format } of RELEASES) {
   t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
     const released = new ReleasedData(format)
-    const [data, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
-    const { url, child, done } = await serving(t, data, ['--hold-format', String(format)])
-    if (format === 3) await enableAccess(url).then(() => useKeys(url))
+    const [dataPath, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
+    const server = await servingAtMidMonth(t, { dataPath, holdFormat: format })
+    const { url } = server
+    if (format >= 3) await enableAccess(url).then(() => useKeys(url))
+    if (format >= 4) await runPools(url).then(() => useControls(url))
+    if (format >= 5) await useAllowances(url).then(() => useFormat5Changes(url))
+    if (format >= 6) await useFormat6Changes(url)
+    else if (format >= 4) await tryFormat6(t, url, format)
+    await using _waiter = format >= 6 ? await waitWithKeptRecord(url) : null
     await runWorkload(url, 0)
-    t.match(await cli(url, 'backup', file), { code: 0, err: /not recorded it: that needs format 4/ })
-    t.notMatch(
-      await (await fetch(`${url}/metrics`, { headers: { authorization: `Bearer ${ADMIN_KEY}` } })).text(),
-      /^leasehold_backup_age/m,
-    )
-    child.kill('SIGTERM')
-    await done
-    t.same(await requiredParts(file), await requiredParts(released.backup))
-    t.same(await unreleasedShapes(t, released, [data]), [])
-  })
-}
-
-for (const format of [4, 5] as const) {
-  t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
-    const released = new ReleasedData(format)
-    const file = join(scratch(t), 'backup')
-    const { url, data, child, done } = await servingAtMidMonth(t, ['--hold-format', String(format)])
-    for (const step of [enableAccess, runPools, useKeys, useControls]) await step(url)
-    if (format === 5) await useAllowances(url).then(() => useFormat5Changes(url))
-    await tryFormat6(t, url, format)
-    await runWorkload(url, 0)
-    t.equal((await cli(url, 'backup', file)).code, 0)
-    child.kill('SIGTERM')
-    await done
+    const backup = await cli(url, 'backup', file)
+    t.equal(backup.code, 0)
+    if (format < 4) {
+      t.match(backup.err, /not recorded it: that needs format 4/)
+      t.notMatch((await server.request(ADMIN_KEY, 'GET /metrics')).text, /^leasehold_backup_age/m)
+    }
+    await server.stop()
     t.strictSame(await requiredParts(file), await requiredParts(released.backup))
-    t.strictSame(await unreleasedShapes(t, released, [data]), [])
+    t.strictSame(await unreleasedShapes(t, released, [dataPath]), [])
   })
 }
 
@@ -115,16 +108,15 @@ t.test(
   'a server of 0.4.0 that is upgraded with a hold records nothing new about usage until it is removed',
   async (t) => {
     const released = new ReleasedData(5)
-    const [data, clock] = [released.unpack('killed', scratch(t)), released.clock(t)]
-    const run = async (flags: string[], work: (url: string) => Promise<void>): Promise<string[]> => {
-      const { url, child, done } = await serving(t, data, flags, clock)
-      await work(url)
-      child.kill('SIGTERM')
-      await done
-      return unreleasedShapes(t, released, [data])
+    const dataPath = released.unpack('killed', scratch(t))
+    const run = async (hold: { holdFormat?: number }, work: (url: string) => Promise<void>): Promise<string[]> => {
+      const server = await servingAt(t, released.dateMs(), { dataPath, ...hold })
+      await work(server.url)
+      await server.stop()
+      return unreleasedShapes(t, released, [dataPath])
     }
 
-    const held = await run(['--hold-format', '5'], async (url) => {
+    const held = await run({ holdFormat: 5 }, async (url) => {
       await useUsageRecords(url, 'held')
       await t.rejects(request(url, 'POST', `${METERED}/keys/held/reset?only=month`), /UPGRADE_PENDING/)
       await t.rejects(request(url, 'DELETE', `${METERED}?keepUsage=true`), /UPGRADE_PENDING/)
@@ -149,7 +141,7 @@ t.test(
       [],
     )
 
-    const lifted = await run([], async (url) => {
+    const lifted = await run({}, async (url) => {
       await untilFormat(url, 6)
       await useUsageRecords(url, 'lifted')
     })
@@ -167,20 +159,15 @@ t.test(
 
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
   const released = new ReleasedData(3)
-  let flags = ['--hold-format', '3']
-  const cluster = new ProcessCluster(t, { flags: () => flags })
-  cluster.headers = { authorization: `Bearer ${ADMIN_KEY}` }
-  await cluster.plan(...NAMES)
-  const directories = NAMES.map((name) => released.unpack(name, cluster.folder))
-  const url = cluster.url('n2')
-  const run = async (work: () => Promise<void>): Promise<string[]> => {
-    await cluster.serve(...NAMES)
-    await work()
-    await Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM')))
-    return unreleasedShapes(t, released, directories)
+  const directories = released.unpackMembers(t, NAMES)
+  const run = async (hold: { holdFormat?: number }, work: (url: string) => Promise<void>): Promise<string[]> => {
+    const members = await membersServingAt(t, released.dateMs(), directories, hold)
+    await work(members[1]!.url)
+    await Promise.all(members.map((member) => member.stop()))
+    return unreleasedShapes(t, released, Object.values(directories))
   }
 
-  const held = await run(async () => {
+  const held = await run({ holdFormat: 3 }, async (url) => {
     await assertSameState(t, url, released.seen.members)
     await request(url, 'PUT', '/v1/leases/held', { holder: 'h', ttlMs: DAY_MS })
     await request(url, 'POST', '/v1/quotas/mail/take', { cost: 1 })
@@ -191,13 +178,12 @@ t.test('members of 0.2.0 that are upgraded with a hold write nothing new until i
     }
     await request(url, 'PUT', '/v1/pools/state/shards/another')
     await t.rejects(request(url, 'PUT', '/v1/leases/shared', { holder: 'h', slots: 2 }), /--hold-format on n1, n2, n3/)
-    t.match(await cli(url, 'backup', join(cluster.folder, 'backup')), { code: 0 })
+    t.match(await cli(url, 'backup', join(scratch(t), 'backup')), { code: 0 })
     t.match(await cli(url, 'status'), { out: /format +3 \(held by --hold-format on n1, n2, n3\)/ })
   })
   t.same(held, [])
 
-  flags = []
-  const lifted = await run(async () => {
+  const lifted = await run({}, async (url) => {
     await request(url, 'PUT', '/v1/leases/held2', { holder: 'h' })
     await request(url, 'PUT', '/v1/leases/shared', { holder: 'h', slots: 2 })
   })

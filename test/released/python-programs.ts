@@ -24,16 +24,16 @@ t.test('Python programs', { skip }, async (t) => {
     async () => ((await request(url, 'GET', '/v1/pools/ingest/map')).workers as Body[])[0],
   )
 
-  for (const { version } of releasesSince('0.3.0')) {
-    for (const release of [null, ...releasesSince(version)]) {
-      const root = release === null ? ROOT : scratch(t)
-      if (release !== null) execFileSync('tar', ['-xzf', releasedFile(release.format, 'python.tar.gz'), '-C', root])
-      const env = { ...process.env, PYTHONPATH: join(root, 'python/src'), PYTHONOPTIMIZE: '' }
-      const args = ['-B', join(ROOT, 'test/released/python_programs.py'), url, version]
-      await t.resolves(
-        promisify(execFile)('python3', args, { env }),
-        `${version}, with the client of ${release?.version ?? 'this version'}`,
-      )
-    }
+  const releases = releasesSince('0.3.0')
+  for (const [at, release] of [...releases, null].entries()) {
+    const root = release === null ? ROOT : scratch(t)
+    if (release !== null) execFileSync('tar', ['-xzf', releasedFile(release.format, 'python.tar.gz'), '-C', root])
+    const env = { ...process.env, PYTHONPATH: join(root, 'python/src'), PYTHONOPTIMIZE: '' }
+    const versions = releases.slice(0, at + 1).map(({ version }) => version)
+    const args = ['-B', join(ROOT, 'test/released/python_programs.py'), url, ...versions]
+    await t.resolves(
+      promisify(execFile)('python3', args, { env }),
+      `${versions.join(', ')}, with the client of ${release?.version ?? 'this version'}`,
+    )
   }
 })

@@ -275,6 +275,66 @@ program('0.4.0', 'allowances', async (t, { client }) => {
   t.match(await client.listUsage('metered', { window: 'current', per: 'month' }), { usage: [row], next: null })
 })
 
+program('0.5.0', 'scheduled jobs, partitions and long rounds', async (t, { library, client }) => {
+  const runJob = () => client.runOnce('nightly', { atLeast: '1h', ttl: '2h', renewFor: '3h' }, () => 'sent')
+  t.match([await runJob(), await runJob()], [{ ran: true, value: 'sent' }, { ran: false }])
+
+  t.equal(library.partitionOf('acme', 1_000), 357)
+  const calls: string[] = []
+  await client.partitions(
+    'orders',
+    {
+      count: 1,
+      ttl: '1h',
+      renewFor: '2h',
+      setup: (partition) => `state ${partition}`,
+      cleanup: (_partition, _lease, state) => void calls.push(`cleanup with ${state}`),
+      onError: (error) => void t.error(error),
+    },
+    (_partition, _lease, _signal, state) => {
+      calls.push(`work with ${state}`)
+      return 'stop'
+    },
+  )
+  t.same(calls, ['work with state 0', 'cleanup with state 0'])
+
+  await client.lead('rounds', { ttl: '1h', renewFor: '2h' }, async () => 'stop')
+  await client.setPool('ensured', { settleMs: 0 })
+  await (await client.pool('ensured').join('w1', { ttl: '1h' })).ensure()
+})
+
+program('0.5.0', 'usage records', async (t, { client }) => {
+  const allowances = ['100/month'] as const
+  await client.setQuota('billed', { perKey: true, allowances, plans: { pro: { allowances } } })
+  await client.setKeyPlan('billed', 'acme', 'pro')
+  const reservation = await client.quota('billed').reserve(50, { key: 'acme' })
+  t.match(await client.getKey('billed', 'acme'), { usage: [{ used: 50, reserved: 50 }] })
+  await client.resetKey('billed', 'acme', { only: 'month' })
+  t.equal(await client.deleteQuota('billed', { keepUsage: true }), true)
+  await reservation.settle(20)
+  const plans = [{ plan: 'pro', used: 0, reserved: 0, cleared: 20, clearedReserved: 0 }]
+  t.match(await client.listUsage('billed', { key: 'acme' }), { usage: [{ plans }] })
+  t.match(await client.listUsage('billed', { endedSince: new Date('2026-12-01') }), { usage: [] })
+  const assignments = [{ key: 'acme', plan: 'pro', anchor: null }]
+  t.match(await client.listAssignments('billed', { limit: 5 }), { assignments, plansLeft: Number, anchorsLeft: Number })
+})
+
+t.test("0.5.0: tokens from database drivers, and the test cluster's dates", async (t) => {
+  const fence = createFence(memoryFenceStore())
+  await fence.check('ledger', 10n)
+  await t.rejects(fence.check('ledger', '9'), FencedError)
+  t.type(sqlFence({ dialect: 'postgres', table: 'billing.ledger', key: ['id'] }).update, 'function')
+
+  await using cluster = await createTestCluster({ startAt: new Date('2031-01-31'), advanceTimers: () => {} })
+  const client = cluster.client()
+  await cluster.until(client.setQuota('web', { perKey: true, allowances: ['1/month'] }))
+  const handle = rateLimitFetch(client, 'web', { key: () => 'acme', whenForbidden: 'deny' })(() => new Response())
+  const status = async () => (await cluster.until(handle(new Request('http://localhost/')))).status
+  t.same([await status(), await status()], [200, 429])
+  await cluster.advanceTo(new Date('2031-02-02'))
+  t.equal(await status(), 200)
+})
+
 t.test('0.3.0: middleware for fetch handlers', async (t) => {
   await using cluster = await createTestCluster()
   const client = cluster.client()

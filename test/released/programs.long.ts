@@ -1,0 +1,7 @@
+/** Programs that were written against a release keep working. They share a process, which loads the server only once. */
+import './http-programs.js'
+import './cli-programs.js'
+import './chart-values.js'
+import './python-programs.js'
+import './allowance-programs.js'
+import './library-programs.js'
