@@ -33,7 +33,7 @@ export const ALLOWANCES: Feature = { name: 'allowances', revision: ALLOWANCES_RE
 export const usageRecordFeature = (name: string): Feature => ({
   name,
   revision: USAGE_RECORD_REVISION,
-  releases: 'a version after 0.4.0',
+  releases: '0.5.0 or later',
 })
 
 /** The spec as the connected member accepts it. An omitted field would keep its stored value. */

@@ -59,7 +59,7 @@ t.test('a member of 0.4.0 gets no request that would do more than was asked', as
     'listAssignments()': () => client.listAssignments('q'),
   })) {
     const { code, executed, message } = await until(failure(request()))
-    const expected = `the member does not support ${feature}; upgrade every member to a version after 0.4.0`
+    const expected = `the member does not support ${feature}; upgrade every member to 0.5.0 or later`
     t.strictSame([code, executed, message], ['UPGRADE_PENDING', 'no', expected])
   }
   t.strictSame(world.received, [])
