@@ -333,7 +333,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     const { totalMs, longestMs } = this.#deps.wheel.stalls.since(this.#mark)
     if (totalMs === 0 || totalMs < this.info.ttlMs * STALLED_SHARE) return null
     const stalls = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
-    const advice = `keep synchronous steps under ${Math.floor(this.info.ttlMs / 10)} ms (a tenth of ttl) and await ensure() between them, or use a worker thread`
+    const advice = `keep synchronous steps under ${Math.floor(this.info.ttlMs / 20)} ms (a twentieth of ttl) and await ensure() between them, or use a worker thread`
     // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
     if (this.renewer !== null && this.renewer.leftMs() <= 0)
       return `${this.renewer.explain(reason)}. ${stalls}: ${advice}`

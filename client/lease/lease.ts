@@ -195,7 +195,8 @@ export class Lease implements AsyncDisposable {
    *
    * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left (three
    * quarters with TLS), or earlier if the event loop is often blocked. Otherwise it waits for a renewal. After
-   * synchronous steps it first lets the event loop run, and gives renewals in flight up to 250 ms to complete.
+   * synchronous steps it first lets the event loop run, and gives renewals in flight up to 250 ms to complete. Keep each
+   * step under a twentieth of the TTL.
    *
    * @param min - The validity that the next unit of work needs, 1 ms by default.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost, or a handover has aborted its work's signal.

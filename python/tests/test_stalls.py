@@ -170,7 +170,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
     async def test_the_error_names_a_stalled_process_and_no_stall_that_a_renewal_has_made_good(self):
         client = self.connect_async(self.member.url)
-        with self.warns_of_loss(), self.assertRaisesRegex(LeaseLostError, "was stalled.*raise ttl"):
+        with self.warns_of_loss(), self.assertRaisesRegex(LeaseLostError, "was stalled.*steps under 50 s.*raise ttl"):
             async with client.lease(self.name, ttl=1000, renew_for=9000):
                 with _runtime.lock():  # No thread of the library can run, as if the GIL were held.
                     self.skip(1000)

@@ -11,8 +11,8 @@ import {
 import type { ChaosCluster } from './cluster.js'
 import { type Nemesis, withFixedTarget } from './nemeses.js'
 
-/** A tenth of it is longer than the timeouts with which members and clients detect a dead connection. */
-const LONG_TTL_MS = 40_000
+/** A twentieth of it is longer than the timeouts with which members and clients detect a dead connection. */
+const LONG_TTL_MS = 80_000
 
 /** Waits for nothing but `/readyz`, as an orchestrator does. */
 async function restartGracefully(cluster: ChaosCluster): Promise<void> {

@@ -15,7 +15,7 @@ function python(args: readonly string[], extra: NodeJS.ProcessEnv = {}): Promise
 
 const skip = pythonMissing()
 
-await t.test('holders with steps of a tenth of the TTL survive a rolling restart with TLS', { skip }, async (t) => {
+await t.test('holders with steps of a twentieth of the TTL survive a rolling restart with TLS', { skip }, async (t) => {
   const { stdout } = await python(['programs/busy_holders.py', String(TTL_SECONDS)])
   const outcomes = JSON.parse(stdout) as Record<string, string>
   t.equal(Object.keys(outcomes).length, 6)

@@ -146,7 +146,10 @@ class Watch:
             self.stalls.add(min(self._tick_at, self._pinged_at))
         if self.stalls.total < _STALL_TO_REPORT * self._grant.ttl:
             return self._advice()
-        return f"this process or its event loop was stalled for {self.stalls.total:.1f} s or more; {self._advice()}"
+        return (
+            f"this process or its event loop was stalled for {self.stalls.total:.1f} s or more; "
+            f"keep blocking steps under {self._grant.ttl / 20:g} s (a twentieth of ttl); {self._advice()}"
+        )
 
     def _advice(self) -> str:
         renew_for = self._latest.renew_for

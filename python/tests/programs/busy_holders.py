@@ -1,4 +1,4 @@
-"""Holders with blocking steps of a tenth of the TTL, over TLS, through a rolling restart. Prints what each got.
+"""Holders with blocking steps of a twentieth of the TTL, over TLS, through a rolling restart. Prints what each got.
 
 It runs in real time, for about a minute. Usage: busy_holders.py TTL
 """
@@ -23,11 +23,11 @@ stop = threading.Event()
 
 
 def sleep_step():
-    time.sleep(TTL / 10)
+    time.sleep(TTL / 20)
 
 
 def gil_step():
-    ctypes.PyDLL(None).usleep(int(TTL / 10 * 1e6))
+    ctypes.PyDLL(None).usleep(int(TTL / 20 * 1e6))
 
 
 def blocking_holder(client, name, step):

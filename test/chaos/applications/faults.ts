@@ -53,13 +53,13 @@ const restarting = (name: string, signal: 'SIGTERM' | 'SIGKILL'): ApplicationFau
 })
 
 export const BLOCK_BRIEFLY: ApplicationFault = {
-  name: 'block for a tenth of the TTL',
+  name: 'block for a twentieth of the TTL',
   inject: (context) => block(context, context.fleet.names, HARMLESS_STALL_SHARE),
 }
 
 export const BLOCK_LONG: ApplicationFault = {
   name: 'block for up to 1.5x the TTL',
-  inject: (context) => block(context, pickTargets(context.fleet, context.random), 0.3 + 1.2 * context.random()),
+  inject: (context) => block(context, pickTargets(context.fleet, context.random), 0.1 + 1.4 * context.random()),
 }
 
 export const TERMINATE = restarting('shut down gracefully', 'SIGTERM')
@@ -82,7 +82,7 @@ export const SLOW_HANDSHAKE: ApplicationFault = {
   name: 'slow handshakes',
   async inject(context) {
     const { proxy, ttlMs } = context.fleet
-    proxy.handshakeDelayMs = Math.min(HANDSHAKE_MS_MAX, HARMLESS_STALL_SHARE * ttlMs)
+    proxy.handshakeDelayMs = Math.min(HANDSHAKE_MS_MAX, ttlMs / 10)
     await pastTtl(context)
     proxy.handshakeDelayMs = 0
   },

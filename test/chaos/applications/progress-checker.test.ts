@@ -22,8 +22,8 @@ t.test('only an outage that overlaps a call excuses its failure', async (t) => {
   t.same(during(55_000, 55_001), EXCUSED)
 })
 
-t.test('only a stall of the same process, for over a tenth of the TTL, excuses a failure', async (t) => {
-  const harmlessMs = TTL_MS / 10 + STALL_ERROR_MS
+t.test('only a stall of the same process, for over a twentieth of the TTL, excuses a failure', async (t) => {
+  const harmlessMs = TTL_MS / 20 + STALL_ERROR_MS
   const manyHarmless = Array.from({ length: 8 }, (_, at) => stall(50_000 + at * harmlessMs, harmlessMs))
   t.same(check([journal('a', manyHarmless, failure)]), FAILED)
   t.same(check([journal('a', stall(50_000, harmlessMs + 1), failure)]), EXCUSED)

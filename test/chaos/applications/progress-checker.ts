@@ -5,7 +5,7 @@
  * - An outage. It lasts from the first fault of the cluster until `RECONNECT_MS` after the last one has been undone and
  *   every member has accepted a write. At all other times the cluster is healthy, also while its members restart
  *   gracefully one at a time, a wall clock jumps, or handshakes are slow.
- * - A stall of that same process for more than a tenth of the TTL, or its death. The process measures its stalls
+ * - A stall of that same process for more than a twentieth of the TTL, or its death. The process measures its stalls
  *   itself, so a lack of CPU counts like a blocking step.
  */
 import { entriesOf, type Journal, type Span } from './journal.js'
@@ -13,7 +13,7 @@ import type { GrantEvent } from './safety-checker.js'
 import { collectWork, describeWork } from './work.js'
 
 /** The longest stall that must cost nothing, as a share of the TTL. */
-export const HARMLESS_STALL_SHARE = 0.1
+export const HARMLESS_STALL_SHARE = 1 / 20
 /** A measured stall also includes the interval of the heartbeat, and the rest of the event loop's iteration. */
 export const STALL_ERROR_MS = 150
 /** Longer than the clients' longest backoff. */

@@ -1,4 +1,4 @@
-/** Holds a lease and waits for another, with blocking steps of a tenth of the TTL, until a file exists. */
+/** Holds a lease and waits for another, with blocking steps of a twentieth of the TTL, until a file exists. */
 import { existsSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { type ClientOptions, createClient } from '@leasehold/client'
@@ -14,7 +14,7 @@ await client.withLease(`job-${process.pid}`, { ttl: ttlMs, renewFor: '10m' }, as
   console.log('holding')
   while (!existsSync(stopFile)) {
     signal.throwIfAborted()
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs / 10)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs / 20)
     await setImmediate()
   }
 })

@@ -16,7 +16,7 @@ import { waitFor } from '../../support/until.js'
 const NAMES = ['n1', 'n2', 'n3']
 const HOLDER = fileURLToPath(new URL('busy-holder.child.js', import.meta.url))
 /** The steps of the last outlast the member's timeouts for TLS and the hello. */
-const TTLS_MS = [10_000, 30_000, 120_000]
+const TTLS_MS = [10_000, 30_000, 240_000]
 
 t.test('busy holders that also wait survive a rolling restart', { timeout: 600_000 }, async (t) => {
   const files = new CertificateFiles(t)

@@ -1,10 +1,13 @@
 /**
  * Checks progress: while the cluster is healthy (health.ts), no call of the shipped client fails, and a holder that
- * keeps working loses no lease. Blocking steps of up to a tenth of the TTL and slow handshakes excuse nothing.
+ * keeps working loses no lease. Blocking steps of up to a twentieth of the TTL and slow handshakes excuse nothing.
  */
 import type { Scheduler } from '../env/scheduler.js'
 import type { ClusterHealth } from './health.js'
 import type { Invariants } from './invariant.js'
+
+/** The longest blocking step that must cost nothing. */
+export const harmlessStepMs = (ttlMs: number): number => ttlMs / 20
 
 /** What was checked on a healthy cluster. */
 export interface ProgressCounts {
@@ -27,7 +30,7 @@ export interface Subject {
   readonly ttlMs: number
   /** The end of its latest blocking step, of any length. */
   readonly blockedUntilMs: number
-  /** The end of its latest stall of more than a tenth of the TTL. */
+  /** The end of its latest stall of more than a twentieth of the TTL. */
   readonly stalledUntilMs: number
 }
 

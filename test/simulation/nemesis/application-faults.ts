@@ -1,4 +1,5 @@
 /** The faults of an application's own process. They occur throughout a run, whether or not the cluster is healthy. */
+import { harmlessStepMs } from '../checkers/progress.js'
 import type { Prng } from '../env/prng.js'
 import type { Application } from '../workload/application.js'
 import type { ApplicationProcess, ProcessDeps } from '../workload/application-process.js'
@@ -32,7 +33,7 @@ export async function injectApplicationFaults(sim: ProcessDeps, application: App
     sim.count(kind)
     if (kind === 'application killed') process.exit()
     else if (kind === 'event loop stalled')
-      await block(process, rng.between(ttlMs / 10, Math.min(2 * ttlMs, STALL_MS_MAX)))
+      await block(process, rng.between(harmlessStepMs(ttlMs), Math.min(2 * ttlMs, STALL_MS_MAX)))
     else if (kind === 'event loop busy') await keepBusy(process, rng)
     else {
       process.shutDown().catch((error: Error) => sim.invariants.fail(`${process.name} threw: ${error.stack}`))
@@ -46,10 +47,12 @@ function block(process: ApplicationProcess, ms: number): Promise<void> {
   return process.sim.scheduler.sleep(ms + GAP_MS)
 }
 
-/** Blocks the event loop for up to three TTLs, in steps of up to a tenth of the TTL. Often all have the full length. */
+/** Blocks the event loop for up to three TTLs. Often all steps have the full length. */
 async function keepBusy(process: ApplicationProcess, rng: Prng): Promise<void> {
   const { sim, ttlMs } = process
   const untilMs = sim.scheduler.nowMs + rng.between(0, 3 * ttlMs)
-  const stepMsMin = rng.pick([0, ttlMs / 10])
-  while (sim.scheduler.nowMs < untilMs && !sim.finishing) await block(process, rng.between(stepMsMin, ttlMs / 10))
+  // The longer steps excuse a lack of progress, but must still be safe.
+  const stepMsMax = rng.chance(0.75) ? harmlessStepMs(ttlMs) : ttlMs / 10
+  const stepMsMin = rng.pick([0, stepMsMax])
+  while (sim.scheduler.nowMs < untilMs && !sim.finishing) await block(process, rng.between(stepMsMin, stepMsMax))
 }

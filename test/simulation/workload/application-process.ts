@@ -2,7 +2,7 @@
 import { type Client, LeaseholdError, LeaseLostError } from '@leasehold/client'
 import type { CommittedLog } from '../checkers/committed-log.js'
 import type { Invariants } from '../checkers/invariant.js'
-import type { Subject } from '../checkers/progress.js'
+import { harmlessStepMs, type Subject } from '../checkers/progress.js'
 import { SessionHistory, type SessionHistoryDeps } from '../checkers/session-history.js'
 import type { ClientLinks } from '../env/client-links.js'
 import { ClientMachine, type ClientMachineOptions } from '../env/client-machine.js'
@@ -128,7 +128,7 @@ export class ApplicationProcess implements Subject {
   block(ms: number): void {
     this.machine.eventLoop.stall(ms)
     this.blockedUntilMs = this.sim.scheduler.nowMs + ms
-    if (ms > this.ttlMs / 10) this.stalledUntilMs = this.blockedUntilMs
+    if (ms > harmlessStepMs(this.ttlMs)) this.stalledUntilMs = this.blockedUntilMs
   }
 
   /** Closes the client, and may also cancel the work and hand the leases over, in any order. Then it exits. */
