@@ -71,6 +71,7 @@ export const checkerMutants: readonly Mutant[] = [
     find: 'log.termAt(index) !== term) return',
     replace: 'log.termAt(index)! > term) return',
     ...RAFT_SIMULATION,
+    tests: ['test/raft/random.test.ts', 'test/simulation/raft.soak.ts'],
   },
   {
     name: 'simulation: leases expire by the wall clock',

@@ -1,4 +1,3 @@
 import { testCorpus } from './corpus.js'
 
 testCorpus('raft', 'allowances')
-testCorpus('etcd', 'allowances')

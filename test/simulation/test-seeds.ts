@@ -31,7 +31,7 @@ export interface SeedTest {
 export function testSeeds({ engine, scenario, seeds, twice, exhaustive = false }: SeedTest): void {
   const takes = TAKE_SCENARIOS.find((name) => name === scenario)
   const options = { engine, sizes: SIZES, allowances: scenario === 'allowances', takes, twice: false }
-  t.test(`on ${engine}, ${SUBJECTS[scenario]}, and runs are deterministic`, async (t) => {
+  t.test(`on ${engine}, ${SUBJECTS[scenario]}${twice > 0 ? ', and runs are deterministic' : ''}`, async (t) => {
     const summary = summaryFor(options)
     const worker = new SimulationWorker()
     t.teardown(() => worker.end())
