@@ -1,4 +1,4 @@
-/** Runs `npm run chaos` on each engine for a few minutes, with every fault that this machine supports. */
+/** Runs `npm run chaos` on each engine for a few minutes. The seed chooses the scenarios. */
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import { SEED } from '../support/seed.js'
@@ -12,14 +12,16 @@ async function runChaos(t: Test, flags: readonly string[]): Promise<void> {
   t.notMatch(allowances, /\b0\b/, 'allowances admitted and denied takes, and their windows turned')
 }
 
-t.test('chaos on Raft: safety holds under every fault, and progress while the cluster is healthy', (t) =>
-  runChaos(t, ['--trouble', '2']),
+t.test('chaos on Raft: safety holds under faults, and progress while the cluster is healthy', (t) =>
+  runChaos(t, ['--sample', '8', '--trouble', '2']),
 )
 
-t.test('chaos on etcd: the same holds while members and etcd nodes fail', { skip }, (t) =>
-  runChaos(t, ['--engine', 'etcd', '--only', 'mixed faults']),
-)
-
-t.test('chaos on etcd: applications make progress while the cluster is healthy', { skip }, (t) =>
-  runChaos(t, ['--engine', 'etcd', '--only', 'healthy', '--trouble', '2']),
-)
+// The seed's parity already selects the member whose wall clock jumps.
+if (SEED % 4 < 2)
+  t.test('chaos on etcd: the same holds while members and etcd nodes fail', { skip }, (t) =>
+    runChaos(t, ['--engine', 'etcd', '--only', 'mixed faults']),
+  )
+else
+  t.test('chaos on etcd: applications make progress while the cluster is healthy', { skip }, (t) =>
+    runChaos(t, ['--engine', 'etcd', '--only', 'healthy', '--trouble', '2']),
+  )

@@ -10,7 +10,9 @@
  * Safety is checked under every fault. While the cluster is healthy, the applications must also make progress
  * (applications/progress-checker.ts). `--only healthy` selects the scenarios in which it always is.
  *
- * `--gate` runs a short sequence of faults instead, and checks only what does not depend on the machine's speed.
+ * `--sample N` runs only N of the scenarios, which the seed chooses.
+ *
+ * `--gate` runs a short sequence of faults on Raft instead, and checks only what does not depend on the machine's speed.
  *
  * A scenario's folder, with the logs, the applications' journals and the times of the faults, is kept if it fails or
  * `--keep` is given.
@@ -21,6 +23,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { currentNetwork, type Network, networkUnavailable, rerunInNetwork } from '#bench/system/network.js'
+import { sample } from '../support/sample.js'
 import { NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
 import { NO_APPLICATION_COUNTS } from './applications/counts.js'
 import { pythonApplicationsMissing } from './applications/fleet.js'
@@ -40,7 +43,7 @@ const FAULT_SECONDS_DEFAULT = 8
 const PAUSE_MS_MAX = 30_000
 const MEMBERS = 3
 const USAGE =
-  'usage: npm run chaos -- --minutes M [--engine etcd | --members 1] [--seed S] [--only TEXT] [--trouble SECONDS] [--gate] [--keep]'
+  'usage: npm run chaos -- --minutes M [--engine etcd | [--members 1] [--gate]] [--seed S] [--only TEXT] [--sample N] [--trouble SECONDS] [--keep]'
 
 const noPython = pythonApplicationsMissing()
 
@@ -52,6 +55,7 @@ interface RunOptions {
   readonly members: number
   readonly seed: number
   readonly only: string
+  readonly sampleSize: number | null
   readonly faultMs: number
 }
 
@@ -66,21 +70,24 @@ function parseOptions(args: string[]): RunOptions | null {
         members: text,
         seed: text,
         only: text,
+        sample: text,
         trouble: text,
         gate: { type: 'boolean' },
         keep: { type: 'boolean' },
       },
     })
     const { engine = 'raft', only = '', gate = false, keep = false } = values
-    if (engine !== 'raft' && engine !== 'etcd') return null
+    if (engine !== 'raft' && (engine !== 'etcd' || gate)) return null
     const minutes = Number(values.minutes ?? 1)
     const members = Number(values.members ?? MEMBERS)
     const seed = Number(values.seed ?? Date.now() % 2 ** 31)
     const faultMs = Number(values.trouble ?? FAULT_SECONDS_DEFAULT) * 1_000
     const durationsValid = minutes > 0 && minutes <= 1_440 && faultMs > 0 && faultMs <= 600_000
     const membersValid = members === MEMBERS || (members === 1 && engine === 'raft')
-    const valid = durationsValid && membersValid && Number.isSafeInteger(seed)
-    return valid ? { engine, gate, keep, minutes, members, seed, only, faultMs } : null
+    const sampleSize = values.sample === undefined ? null : Number(values.sample)
+    const sampleValid = sampleSize === null || (Number.isInteger(sampleSize) && sampleSize > 0)
+    const valid = durationsValid && membersValid && sampleValid && Number.isSafeInteger(seed)
+    return valid ? { engine, gate, keep, minutes, members, seed, only, sampleSize, faultMs } : null
   } catch {
     return null
   }
@@ -95,7 +102,7 @@ function supportedNemeses(runOptions: RunOptions, network: string | null): Nemes
     strace: straceMissing(),
   }
   const { engine, gate } = runOptions
-  const all = gate ? GATE_FAULTS[engine] : [...{ raft: NEMESES, etcd: ETCD_NEMESES }[engine], ...HEALTHY_NEMESES]
+  const all = gate ? GATE_FAULTS : [...{ raft: NEMESES, etcd: ETCD_NEMESES }[engine], ...HEALTHY_NEMESES]
   const supported = all.filter(({ name, requires }) => {
     const skipReason = requires.map((requirement) => missing[requirement]).find((reason) => reason !== null)
     if (skipReason !== undefined) console.log(`SKIPPED ${name}: ${skipReason}`)
@@ -106,10 +113,12 @@ function supportedNemeses(runOptions: RunOptions, network: string | null): Nemes
 
 async function runChaos(runOptions: RunOptions, network: Network | null, reason: string | null): Promise<number> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-chaos-'))
-  const nemeses = supportedNemeses(runOptions, reason)
+  const { sampleSize, seed, members } = runOptions
+  const supported = supportedNemeses(runOptions, reason)
+  const nemeses = sampleSize === null ? supported : sample(supported, sampleSize, seed)
   if (noPython !== false) console.log(`SKIPPED Python applications: ${noPython}`)
   const endMs = performance.now() + runOptions.minutes * 60_000
-  const tally = new ChaosTally(nemeses, runOptions.members === MEMBERS)
+  const tally = new ChaosTally(nemeses, members === MEMBERS && sampleSize === null)
   let [passed, failed] = [0, 0]
   for (let scenario = 0; nemeses.length > 0 && (performance.now() < endMs || scenario < nemeses.length); scenario++) {
     const nemesis = nemeses[scenario % nemeses.length]!
@@ -122,7 +131,7 @@ async function runChaos(runOptions: RunOptions, network: Network | null, reason:
   else if (failed === 0) await rm(folder, { recursive: true, force: true })
   for (const line of tally.lines) console.log(line)
   for (const line of tally.missing) console.log(`FAILED  ${line}`)
-  console.log(`seed ${runOptions.seed}`)
+  console.log(`seed ${seed}`)
   console.log(`${passed} passed, ${failed} failed`)
   return failed > 0 || passed === 0 || tally.missing.length > 0 ? 1 : 0
 }

@@ -22,14 +22,14 @@ export class ChaosTally {
   #applications = NO_APPLICATION_COUNTS
   #allowances = NO_ALLOWANCE_COUNTS
 
-  /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
-  constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates' | 'healthy'>[], hasFollowers: boolean) {
+  /** `supported` lists the nemeses that can run here. A single member or a sample cannot cover both roles. */
+  constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates' | 'healthy'>[], coversBothRoles: boolean) {
     this.#supported = supported.map(({ name }) => name).filter((name) => name !== MIXED)
     this.#alternating = new Set(
-      supported.filter(({ alternates }) => hasFollowers && alternates === true).map(({ name }) => name),
+      supported.filter(({ alternates }) => coversBothRoles && alternates === true).map(({ name }) => name),
     )
     const clusterFaults = supported.filter(({ name, healthy }) => name !== MIXED && healthy !== true)
-    this.#needsBothRoles = hasFollowers && clusterFaults.length > 1
+    this.#needsBothRoles = coversBothRoles && clusterFaults.length > 1
     for (const name of this.#supported) this.#injections.set(name, { leader: 0, follower: 0, several: 0 })
   }
 

@@ -1,16 +1,17 @@
 /**
  * `npm run mutants -- [--only TEXT]... [--sample N] [--gate] [--jobs N]`: applies each mutant to a scratch copy and
  * expects a test to fail. Exits with 1 if a mutant survives or does not compile. `--sample` picks N mutants by
- * TEST_SEED. `--gate` runs only the tests that are in the gate.
+ * TEST_SEED. `--gate` runs only the tests that are in the gate, with its effort.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { kindOf } from '../runner/files.js'
+import { sample } from '../support/sample.js'
 import { SEED } from '../support/seed.js'
 import { mutants } from './index.js'
-import { type Mutant, sample } from './mutant.js'
+import type { Mutant } from './mutant.js'
 import { checkBaseline, type MutantResult, runMutant } from './runner.js'
-import { Scratch } from './scratch.js'
+import { type Effort, Scratch } from './scratch.js'
 
 const root = join(import.meta.dirname, '..', '..', '..')
 const JOBS_MAX = 8
@@ -33,7 +34,7 @@ async function main(): Promise<number> {
   const chosen = values.sample === undefined ? named : sample(named, Number(values.sample), SEED)
   if (chosen.length === 0)
     return usage(`no mutant has ${values.only.map((text) => JSON.stringify(text)).join(' or ')} in its name`)
-  const results = await runAll(chosen, Math.min(jobs, chosen.length))
+  const results = await runAll(chosen, Math.min(jobs, chosen.length), values.gate ? 'quick' : 'full')
   const failed = results.filter(({ verdict }) => verdict !== 'caught').length
   console.log(`mutants: ${results.length - failed} passed, ${failed} failed`)
   return failed === 0 && results.length === chosen.length ? 0 : 1
@@ -45,7 +46,7 @@ function usage(problem: string): number {
 }
 
 /** Each job has its own scratch copy, and takes the next mutant from a shared list. */
-async function runAll(chosen: readonly Mutant[], jobs: number): Promise<MutantResult[]> {
+async function runAll(chosen: readonly Mutant[], jobs: number, effort: Effort): Promise<MutantResult[]> {
   const scratches: Scratch[] = []
   const results: MutantResult[] = []
   const close = () => {
@@ -53,7 +54,7 @@ async function runAll(chosen: readonly Mutant[], jobs: number): Promise<MutantRe
   }
   try {
     process.once('exit', close)
-    for (let i = 0; i < jobs; i++) scratches.push(new Scratch(root))
+    for (let i = 0; i < jobs; i++) scratches.push(new Scratch(root, effort))
     const problem = await checkBaseline(scratches[0]!, chosen)
     if (problem !== null) throw new Error(problem)
     const waiting = [...chosen]

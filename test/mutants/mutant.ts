@@ -18,15 +18,3 @@ export interface Mutant {
   /** Timeout of each test; a timeout counts as caught. Default: two minutes. */
   readonly timeoutMs?: number
 }
-
-/**
- * Picks `count` mutants, spread evenly over the list so that several modules are sampled. The seed rotates the choice:
- * consecutive seeds cover them all.
- */
-export function sample(mutants: readonly Mutant[], count: number, seed: number): Mutant[] {
-  const length = Math.min(count, mutants.length)
-  return Array.from(
-    { length },
-    (_, at) => mutants[(seed + Math.floor((at * mutants.length) / length)) % mutants.length]!,
-  )
-}

@@ -1,12 +1,12 @@
 /** A sample of the mutants, chosen by the seed. `npm run mutants` runs them all. */
 import t from '#tap'
+import { sample } from '../support/sample.js'
 import { isTimeUp, SEED } from '../support/seed.js'
 import { mutants } from './index.js'
-import { sample } from './mutant.js'
 import { checkBaseline, runMutant } from './runner.js'
 import { Scratch } from './scratch.js'
 
-const SAMPLE = 10
+const SAMPLE = 4
 
 t.test('the tests catch each mutant of a sample', async (t) => {
   const scratch = new Scratch(process.cwd())

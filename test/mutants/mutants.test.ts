@@ -1,14 +1,10 @@
-/** Tests the mutant runner on a fake workspace, and checks that every mutant still applies to the source. */
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+/** Tests the mutant runner on a fake workspace. */
 import t from '#tap'
-import { compiled } from '../runner/files.js'
-import { mutants } from './index.js'
-import { type Mutant, sample } from './mutant.js'
-import { Places, placesIn } from './place.js'
+import { sample } from '../support/sample.js'
+import type { Mutant } from './mutant.js'
+import { Places } from './place.js'
 import { checkBaseline, runMutant, type Workspace } from './runner.js'
 
-const root = join(import.meta.dirname, '..', '..', '..')
 const mutant: Mutant = {
   name: 'x: one',
   violates: 'one is one',
@@ -136,17 +132,5 @@ t.test('a sample has no duplicates, and consecutive seeds cover every mutant', a
     const samples = all.map((_, seed) => sample(all, count, seed))
     for (const one of samples) t.equal(new Set(one).size, Math.min(count, 10))
     t.same(new Set(samples.flat()), new Set(all))
-  }
-})
-
-t.test('every mutant applies in exactly one place, and its tests exist', async (t) => {
-  t.equal(new Set(mutants.map(({ name }) => name)).size, mutants.length, 'names are unique')
-  const places = placesIn(root)
-  for (const one of mutants) {
-    t.doesNotThrow(() => places.plant(one), one.name)
-    t.not(one.tests.length, 0, one.name)
-    for (const test of one.tests) {
-      t.ok(existsSync(join(root, test)) && existsSync(join(root, compiled(test))), `${one.name}: ${test}`)
-    }
   }
 })

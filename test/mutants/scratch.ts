@@ -15,18 +15,21 @@ const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'resul
 const BUILD_LIMIT_MS = 600_000
 const OUTPUT_CHARS_MAX = 20_000
 /** Enough cases to catch every mutant, a fixed seed and no time budget, so that a verdict is reproducible. */
-const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SEED: '1', TEST_UNTIL_MS: undefined }
+const SEEDS = { TEST_SIM_SEEDS: '216', TEST_SEED: '1', TEST_UNTIL_MS: undefined }
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
+
+export type Effort = 'quick' | 'full'
 
 /** Runs Node to completion, and kills its whole process group on timeout, or when this process exits. */
 export function run(
   cwd: string,
   args: readonly string[],
   timeLimitMs: number,
+  effort: Effort = 'full',
 ): Promise<{ code: number | null; output: string; timedOut: boolean }> {
   return new Promise((resolve, reject) => {
     // Overrides tap's default timeout of 30 s.
-    const env = { ...process.env, ...EFFORT, TAP_TIMEOUT: String(timeLimitMs / 1_000) }
+    const env = { ...process.env, ...SEEDS, TEST_EFFORT: effort, TAP_TIMEOUT: String(timeLimitMs / 1_000) }
     const child = spawn(process.execPath, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
     let output = ''
     let timedOut = false
@@ -61,8 +64,10 @@ export function run(
 export class Scratch implements Workspace {
   readonly directory = mkdtempSync(join(tmpdir(), 'leasehold-mutants-'))
   readonly places: Places
+  readonly #effort: Effort
 
-  constructor(root: string) {
+  constructor(root: string, effort: Effort = 'full') {
+    this.#effort = effort
     cpSync(root, this.directory, { recursive: true, filter: (path) => path === root || !EXCLUDED.has(basename(path)) })
     this.places = placesIn(this.directory)
     const packages = join(root, 'node_modules')
@@ -86,7 +91,12 @@ export class Scratch implements Workspace {
   }
 
   async test(file: string, timeLimitMs: number): Promise<TestResult> {
-    const { code, output, timedOut } = await run(this.directory, ['--enable-source-maps', file], timeLimitMs)
+    const { code, output, timedOut } = await run(
+      this.directory,
+      ['--enable-source-maps', file],
+      timeLimitMs,
+      this.#effort,
+    )
     return { outcome: timedOut ? 'timed out' : code === 0 ? 'passed' : 'failed', output }
   }
 
