@@ -16,7 +16,8 @@ name: leasehold-etcd
 x-quota-bytes: &quota-bytes "2147483648"
 
 x-etcd: &etcd
-  image: quay.io/coreos/etcd:v3.5.30
+  # The soak builds and tests this version.
+  image: quay.io/coreos/etcd:v3.6.17
   restart: unless-stopped
   networks: [etcd]
   environment:

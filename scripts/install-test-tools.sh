@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
-# message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: etcd 3.5 and
-# buildah for the soak, and the services that benchmarks compare with.
+# message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: buildah and a
+# current etcd (which needs Go) for the soak, and the services that benchmarks compare with.
 # Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools.txt pins their versions.
 # The distribution's release determines the others: its archive keeps only the current revision of a package.
 # Add ~/.cache/leasehold-tools/bin to PATH.
@@ -36,7 +36,7 @@ if [ ${#packages[@]} -gt 0 ]; then
 fi
 
 if [ "${1:-}" != --tests-only ]; then
-  "$(dirname "$0")/install-etcd-3.5.sh" || echo 'etcd 3.5 was not installed: the soak will skip its tests on it' >&2
+  "$(dirname "$0")/install-etcd.sh" || echo 'etcd was not built: the soak will use the one on the PATH, and report a skip' >&2
 fi
 
 # Usage: install_pinned DIRECTORY FILE

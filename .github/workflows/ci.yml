@@ -52,7 +52,8 @@ jobs:
           - chaos durability --minutes 120
           - memory
           - mutants --minutes 120
-          - etcd pods kubernetes install bench timing
+          - etcd --minutes 60
+          - pods kubernetes install bench timing
     container:
       image: node:24.24.0-bookworm
       options: --privileged --init
@@ -62,6 +63,11 @@ jobs:
         with:
           micromamba-version: 2.9.0-0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The next step builds etcd.
+      - uses: actions/setup-go@v5
+        with:
+          go-version: 1.26.8
+          cache: false
       - run: scripts/install-test-tools.sh
       - run: PATH="$HOME/.cache/leasehold-tools/bin:$PATH" npm run soak -- --require-programs ${{ matrix.args }}
       - if: failure()

@@ -7,14 +7,12 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { freePorts } from './ports.js'
 
-/** `ETCD_PROGRAM` selects another build than the one on the PATH. */
-const PROGRAM = process.env.ETCD_PROGRAM ?? 'etcd'
 const READY_MS_MAX = 60_000
 const POLL_MS = 50
 
 /** The reason to skip tests that need etcd, or false if it is installed. */
 export function etcdMissing(): string | false {
-  return spawnSync(PROGRAM, ['--version']).status === 0 ? false : 'needs etcd: run scripts/install-test-tools.sh'
+  return spawnSync('etcd', ['--version']).status === 0 ? false : 'needs etcd: run scripts/install-test-tools.sh'
 }
 
 export interface EtcdClusterOptions {
@@ -102,7 +100,7 @@ export class EtcdCluster {
     for (const [at, node] of nodes.entries())
       node.command = [
         ...(hosts[at]?.prefix ?? []),
-        PROGRAM,
+        'etcd',
         ...['--name', node.name, '--data-dir', node.dataPath, '--initial-cluster', members],
         ...['--listen-client-urls', node.url, '--advertise-client-urls', node.url],
         ...['--listen-peer-urls', node.peerUrl, '--initial-advertise-peer-urls', node.peerUrl],

@@ -179,6 +179,6 @@ export class ComposeProject {
 }
 
 function etcdFolder(): string {
-  const program = execFileSync('which', [process.env.ETCD_PROGRAM ?? 'etcd'], { encoding: 'utf8' })
+  const program = execFileSync('which', ['etcd'], { encoding: 'utf8' })
   return dirname(realpathSync(program.trim()))
 }

@@ -1,4 +1,5 @@
 /** Runs compose.etcd.yaml with a forgotten step and with lost volumes. No second cluster may form. */
+import '../etcd/real/pinned-etcd.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { networkUnavailable } from '#bench/system/network.js'

@@ -1,12 +1,13 @@
 /** A real etcd and real members on it, which end with the test. It checks that fencing tokens only ever grow. */
-import { execFile } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { execFile, spawnSync } from 'node:child_process'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Test } from 'tap'
 import { EtcdCluster, type EtcdClusterOptions, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { GrpcEtcd, type GrpcEtcdOptions } from '#server/etcd-client/index.js'
+import { STATUS } from '#server/etcd-client/schema.js'
 import { ELECTION_TIMEOUT_MS } from '#server/log/election-timeout.js'
 import type { TransactionResult } from '#server/ports/index.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
@@ -49,7 +50,38 @@ export function connect(t: Test, options: GrpcEtcdOptions): GrpcEtcd {
 
 export async function etcdctl(etcd: Pick<EtcdCluster, 'endpoints'>, ...args: string[]): Promise<string> {
   const all = ['--endpoints', etcd.endpoints.join(), '--command-timeout', '30s', ...args]
-  return (await promisify(execFile)('etcdctl', all, { env: { ...process.env, ETCDCTL_API: '3' } })).stdout
+  return (await promisify(execFile)('etcdctl', all)).stdout
+}
+
+/**
+ * Saves a snapshot of an etcd with one node, and returns a function that restores it in place. etcd derives its cluster
+ * id from the peer URLs and the cluster token, so the default token keeps the id.
+ */
+export async function saveSnapshot(etcd: EtcdCluster): Promise<(clusterToken?: string) => Promise<void>> {
+  const [node, path] = [etcd.nodes[0]!, join(etcd.folder, 'snapshot.db')]
+  await etcdctl(etcd, 'snapshot', 'save', path)
+  // 3.4 has no etcdutl, and from 3.6, etcdctl cannot restore.
+  const tool = spawnSync('etcdutl', ['version']).status === 0 ? 'etcdutl' : 'etcdctl'
+  return async (clusterToken = 'etcd-cluster') => {
+    await node.kill()
+    rmSync(node.dataPath, { recursive: true })
+    await promisify(execFile)(tool, [
+      ...['snapshot', 'restore', path, '--name', node.name, '--data-dir', node.dataPath],
+      ...['--initial-cluster', `${node.name}=${node.peerUrl}`, '--initial-advertise-peer-urls', node.peerUrl],
+      ...['--initial-cluster-token', clusterToken],
+    ])
+    await node.start()
+  }
+}
+
+/**
+ * Makes any etcd deny its status to users other than root, as some releases do: until the test ends, this process sends
+ * those requests to a method that needs the root role in every release.
+ */
+export function denyStatus(t: Test): void {
+  const { path } = STATUS
+  Object.assign(STATUS, { path: '/etcdserverpb.Auth/UserList' })
+  t.teardown(() => void Object.assign(STATUS, { path }))
 }
 
 /** Enables authentication, with a user that may read and write the default prefix and nothing else. */

@@ -1,4 +1,5 @@
 /** One URL that leads to several etcd nodes, of which one freezes. A frozen node keeps its sockets open. */
+import './pinned-etcd.js'
 import { createServer, connect as dial } from 'node:net'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'

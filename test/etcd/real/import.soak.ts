@@ -3,6 +3,7 @@
  * prints the server's log and the pause that clients saw. TEST_IMPORT_LEASES sets the number of leases. The kills keep
  * the server down for 11 starts in a row; if those take over a minute on a busy machine, raise TEST_IMPORT_TTL_S.
  */
+import './pinned-etcd.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import { Keys } from '@leasehold/server/etcd'

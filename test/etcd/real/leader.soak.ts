@@ -1,18 +1,21 @@
 /** The client moves to the endpoint of etcd's leader. */
+import './pinned-etcd.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
-import { connect, enableAuth, etcdctl, eventually, loginAs, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
+import { connect, denyStatus, enableAuth, etcdctl, eventually, loginAs, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 /** An election between the test's steps would move the leader. */
 const STABLE = { nodes: 3, flags: ['--election-timeout', '2000'] }
 
+interface EndpointStatus {
+  readonly Endpoint: string
+  readonly Status: { readonly leader?: number; readonly header: { readonly member_id: number } }
+}
+
 async function rolesOf(etcd: EtcdCluster): Promise<{ leader: string; followers: string[] }> {
-  const rows = (await etcdctl(etcd, 'endpoint', 'status'))
-    .trim()
-    .split('\n')
-    .map((line) => line.split(', '))
-  const leader = rows.find((row) => row[4] === 'true')![0]!
+  const rows = JSON.parse(await etcdctl(etcd, 'endpoint', 'status', '-w', 'json')) as EndpointStatus[]
+  const leader = rows.find(({ Status }) => Status.leader === Status.header.member_id)!.Endpoint
   return { leader, followers: etcd.endpoints.filter((endpoint) => endpoint !== leader) }
 }
 
@@ -35,10 +38,11 @@ t.test('calls and watches move to the leader, past a frozen node and another etc
   t.equal(client.endpoint, followers[0], 'it does not return at once to a leader that it had to leave')
 })
 
-t.test('a user that may be denied the status finds the leader too', WITH_ETCD, async (t) => {
+t.test('a user that is denied the status finds the leader too', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { ...STABLE, flags: [...STABLE.flags, '--bcrypt-cost', '4'] })
   const { leader, followers } = await eventually(() => rolesOf(etcd))
   await enableAuth(etcd)
+  denyStatus(t)
   const client = connect(t, { endpoints: [...followers, leader], ...loginAs(etcd, USER) })
   await client.size()
   t.equal(

@@ -1,4 +1,5 @@
 /** Logins with a password, where surveys, new channels and one URL for several nodes meet. */
+import './pinned-etcd.js'
 import { once } from 'node:events'
 import { rmSync, writeFileSync } from 'node:fs'
 import { createServer, connect as dial } from 'node:net'

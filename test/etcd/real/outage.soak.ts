@@ -1,4 +1,5 @@
 /** Members on a real etcd of three nodes, which freeze, die and lose their quorum. */
+import './pinned-etcd.js'
 import t from '#tap'
 import { DEFAULT_TIMEOUT, Deployment, eventually, startEtcd, WITH_ETCD } from './deployment.js'
 

@@ -1,29 +1,9 @@
 /** Restores on a real etcd: of etcd itself, which then lacks committed entries, and of a backup. */
-import { rmSync } from 'node:fs'
-import { join } from 'node:path'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import { inProcess } from '../../support/process.js'
 import { RESTORE_ON_ETCD, rehearse } from '../../tour/recoveries.js'
-import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
-
-/** etcd derives its cluster id from the peer URLs and this token, so the default keeps the id. */
-const DEFAULT_TOKEN = 'etcd-cluster'
-
-const snapshotPath = (etcd: EtcdCluster): string => join(etcd.folder, 'snapshot.db')
-
-async function restore(etcd: EtcdCluster, clusterToken: string): Promise<void> {
-  const node = etcd.nodes[0]!
-  await node.kill()
-  rmSync(node.dataPath, { recursive: true })
-  await etcdctl(
-    etcd,
-    ...['snapshot', 'restore', snapshotPath(etcd), '--name', node.name, '--data-dir', node.dataPath],
-    ...['--initial-cluster', `${node.name}=${node.peerUrl}`, '--initial-advertise-peer-urls', node.peerUrl],
-    ...['--initial-cluster-token', clusterToken],
-  )
-  await node.start()
-}
+import { Deployment, saveSnapshot, startEtcd, WITH_ETCD } from './deployment.js'
 
 /** Two members, with one grant that etcd's snapshot has and one that it lacks. */
 async function prepare(t: Test) {
@@ -31,9 +11,9 @@ async function prepare(t: Test) {
   const deployment = new Deployment(t, etcd)
   await deployment.serve('n1', 'n2')
   const saved = await deployment.grant('n1', 'before the snapshot')
-  await etcdctl(etcd, 'snapshot', 'save', snapshotPath(etcd))
+  const restore = await saveSnapshot(etcd)
   const lost = await deployment.grant('n1', 'after the snapshot')
-  return { etcd, deployment, saved, lost }
+  return { restore, deployment, saved, lost }
 }
 
 /** Runs `recover quorum` on a member's directory, and resolves with the new one. */
@@ -51,8 +31,8 @@ async function resume(t: Test, deployment: Deployment): Promise<void> {
 }
 
 t.test('if etcd is restored with its old id, members exit, and resuming keeps every grant', WITH_ETCD, async (t) => {
-  const { etcd, deployment, lost } = await prepare(t)
-  await restore(etcd, DEFAULT_TOKEN)
+  const { restore, deployment, lost } = await prepare(t)
+  await restore()
   for (const member of ['n1', 'n2']) {
     const message = /halted, because etcd was restored.*leasehold recover quorum/
     t.match(await deployment.process(member).done, { code: 70, err: message }, `${member} exits`)
@@ -73,14 +53,14 @@ t.test('if etcd is restored with its old id, members exit, and resuming keeps ev
 })
 
 t.test("if etcd is restored and the members' disks are lost too, no token is granted twice", WITH_ETCD, async (t) => {
-  const { etcd, deployment, saved } = await prepare(t)
+  const { restore, deployment, saved } = await prepare(t)
   await Promise.all([deployment.wipe('n1'), deployment.wipe('n2')])
-  await restore(etcd, DEFAULT_TOKEN)
+  await restore()
   await deployment.serve('n1')
   await deployment.grant('n1', 'after a restore that nobody can notice')
 
   await deployment.wipe('n1')
-  await restore(etcd, 'another')
+  await restore('another')
   t.match(await deployment.start('n1').done, { err: /etcd's cluster id has changed/ }, 'a new id is noticed')
   deployment.start('n2')
   t.match(await deployment.process('n2').done, { err: /the cluster is halted/ }, 'and no member can start')

@@ -2,6 +2,7 @@
  * A real etcd runs out of space, or rejects large requests. Another program fills it, which is faster than load.
  * Members have a user that is limited to their prefix, which some releases do not tell their status.
  */
+import './pinned-etcd.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'

@@ -1,6 +1,7 @@
 /** The gRPC client beside a foreign etcd: in the list, behind a proxy and behind a name. Also a move of a real etcd. */
+import './pinned-etcd.js'
 import { once } from 'node:events'
-import { rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
@@ -17,6 +18,7 @@ import {
   failureOf,
   PASSWORD,
   put,
+  saveSnapshot,
   startEtcd,
   USER,
   WITH_ETCD,
@@ -134,18 +136,9 @@ t.test('after a lossless move of etcd, one command resumes the cluster with its 
     deployment.process(name).child.kill('SIGTERM')
     await deployment.process(name).done
   }
-  const [node, snapshot] = [etcd.nodes[0]!, join(etcd.folder, 'snapshot.db')]
-  await etcdctl(etcd, 'snapshot', 'save', snapshot)
-  await node.kill()
-  rmSync(node.dataPath, { recursive: true })
-  await etcdctl(
-    etcd,
-    ...['snapshot', 'restore', snapshot, '--name', node.name, '--data-dir', node.dataPath],
-    ...['--initial-cluster', `${node.name}=${node.peerUrl}`, '--initial-advertise-peer-urls', node.peerUrl],
-    ...['--initial-cluster-token', 'moved'],
-  )
-  await node.start()
-  const recover = (...flags: string[]) => inProcess(['recover', 'etcd', '--etcd', node.url, ...flags])
+  const restore = await saveSnapshot(etcd)
+  await restore('moved')
+  const recover = (...flags: string[]) => inProcess(['recover', 'etcd', '--etcd', etcd.endpoints.join(), ...flags])
   const outcomeOf = async (pattern: RegExp, ...flags: string[]) => {
     const { code, out, err } = await recover(...flags)
     return [code, pattern.test(out + err) || out + err]

@@ -15,6 +15,7 @@ import { HANG_MS } from '../../support/until.js'
 import {
   connect,
   Deployment,
+  denyStatus,
   enableAuth,
   eventually,
   failureOf,
@@ -83,6 +84,9 @@ t.test('the size, quota, leader and alarms are known with and without the status
   t.match(hidden, { quotaBytes: 4 * MIB, alarms: ['NOSPACE'] })
   t.ok(hidden!.usedBytes > 2 * MIB)
   t.equal((await readStatus(access)).isLeader, true)
+  denyStatus(t)
+  t.equal((await client.size({ quick: true })).alarms, undefined, 'etcd itself now denies the status')
+  t.match(await client.size(), { quotaBytes: 4 * MIB, alarms: ['NOSPACE'] })
 
   const stranger = new CertificateAuthority('another CA')
   const { ca } = files.write('stranger', stranger.issue('x'), [stranger])
