@@ -3,7 +3,18 @@ import './pinned-etcd.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
-import { connect, denyStatus, enableAuth, etcdctl, eventually, loginAs, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
+import {
+  connect,
+  denyStatus,
+  enableAuth,
+  etcdctl,
+  eventually,
+  loginAs,
+  put,
+  startEtcd,
+  USER,
+  WITH_ETCD,
+} from './deployment.js'
 
 /** An election between the test's steps would move the leader. */
 const STABLE = { nodes: 3, flags: ['--election-timeout', '2000'] }

@@ -1,6 +1,7 @@
 /** What members report about a real etcd before it fails them, with a user that is limited to the prefix. */
 import { rmSync, writeFileSync } from 'node:fs'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import { freePorts } from '#bench/system/ports.js'
 import { Connection } from '#server/etcd-client/connection.js'
 import { LoginBackoff } from '#server/etcd-client/login-backoff.js'
 import { MetricsReader } from '#server/etcd-client/metrics-reader.js'
@@ -152,8 +153,8 @@ t.test('each address of a name is inspected, except in an IP family that etcd do
 })
 
 t.test("one member's status shows the other's problems, and metrics show them on each", WITH_ETCD, async (t) => {
-  const [{ etcd, issue }, stray] = await Promise.all([startSecure(t), startSecure(t)])
-  await stray.etcd.close()
+  const { etcd, issue } = await startSecure(t)
+  const [unusedPort] = await freePorts(1)
   const flagsOf = ({ caFile, certFile, keyFile }: ReturnType<typeof issue>) => [
     '--etcd-ca',
     caFile,
@@ -165,7 +166,7 @@ t.test("one member's status shows the other's problems, and metrics show them on
   const first = new Deployment(t, etcd, ...flagsOf(issue('n1', 50)))
   const second = new Deployment(
     t,
-    { endpoints: [...etcd.endpoints, ...stray.etcd.endpoints] },
+    { endpoints: [...etcd.endpoints, `https://127.0.0.1:${unusedPort}`] },
     ...flagsOf(issue('n2', 3)),
   )
   await first.serve('n1')
