@@ -5,19 +5,14 @@ import { checkHistory } from './checkers/history.js'
 import { MutualExclusionChecker } from './checkers/mutual-exclusion.js'
 import { checkMachineHistory } from './machine-history.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
-import { EVERY_KIND_SEEDS, replayCommand, report, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
-import type { Outcome } from './simulation.js'
-import { SimulationWorker } from './simulation-worker.js'
+import { EVERY_KIND_SEEDS, replayCommand, report, runSeed, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
 /** A seed of one member, which is quick to simulate. */
 const QUICK_SEED = 192
 const HISTORY_LINES = 400
 const STEPS_MAX = 200_000
 
-const worker = new SimulationWorker()
-const simulated = worker
-  .run(QUICK_SEED, { engine: 'raft', sizes: SIZES, twice: false, history: true })
-  .finally(() => worker.end()) as Promise<Outcome>
+const simulated = runSeed(QUICK_SEED, { engine: 'raft', sizes: SIZES, twice: false, history: true })
 
 t.test('the history check rejects a successful renewal after a release', async (t) => {
   const { history: whole, violation } = await simulated

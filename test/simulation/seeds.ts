@@ -44,7 +44,7 @@ async function checkDeterminism<T extends Run>(twice: boolean, run: () => Promis
 }
 
 /** Runs a seed of the lease workloads. */
-async function runSeed(seed: number, { twice, ...options }: RunOptions): Promise<Outcome> {
+export async function runSeed(seed: number, { twice, ...options }: RunOptions): Promise<Outcome> {
   const outcome = await checkDeterminism(twice, () => simulate(seed, options))
   const isTooShort = outcome.violation === null && outcome.simulatedMs < SIMULATED_MS_MIN
   return isTooShort ? withFailure(outcome, 'the simulation was too short') : outcome
