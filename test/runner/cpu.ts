@@ -5,7 +5,7 @@ import type { Test } from '#tap'
 /** The unit of the times in /proc, on every Linux. */
 const TICKS_PER_SECOND = 100
 /** The report omits cheaper tests. */
-const REPORTED_SECONDS_MIN = 0.05
+const REPORTED_SECONDS_MIN = 0.01
 
 /** The CPU time of this process and, on Linux, of the descendants that have exited and were waited for. */
 function cpuSeconds(): number {
@@ -17,29 +17,23 @@ function cpuSeconds(): number {
   return own + (Number(fields[13]) + Number(fields[14])) / TICKS_PER_SECOND
 }
 
-/** At exit, prints the total and then the tests, the most expensive first. `loadingFile` names a new test's file. */
-export function reportCpuTime(root: Test, loadingFile: () => string): void {
-  const tests = new Map<object, { readonly name: string; seconds: number }>()
-  let running = { seconds: 0 }
-  let chargedSeconds = 0
-  // A test is charged until the next one starts, because its servers exit in its teardown.
-  const charge = () => {
-    const seconds = cpuSeconds()
-    running.seconds += seconds - chargedSeconds
-    chargedSeconds = seconds
-  }
-  root.on('subtestAdd', (test) => tests.set(test, { name: `${loadingFile()}: ${test.name}`, seconds: 0 }))
-  root.on('subtestStart', (test) => {
-    charge()
-    running = tests.get(test) ?? running
+/** At exit, prints the total, and then each file's setup and tests, the most expensive first. */
+export function reportCpuTime(root: Test): void {
+  // Each step lasts until the next one starts, because a test's servers exit in its teardown.
+  const steps: { readonly name: string; readonly startSeconds: number }[] = []
+  const start = (name: string) => steps.push({ name, startSeconds: cpuSeconds() })
+  root.on('subtestStart', (file) => {
+    start(`${file.name}: (setup)`)
+    ;(file as Test).on('subtestStart', (test) => start(`${file.name}: ${test.name}`))
   })
   process.once('exit', () => {
-    charge()
-    const lines = [...tests.values()]
+    const total = cpuSeconds()
+    const lines = steps
+      .map(({ name, startSeconds }, at) => ({ name, seconds: (steps[at + 1]?.startSeconds ?? total) - startSeconds }))
       .filter(({ seconds }) => seconds >= REPORTED_SECONDS_MIN)
       .sort((a, b) => b.seconds - a.seconds)
       .map(({ name, seconds }) => `# CPU ${seconds.toFixed(2)} s: ${name}`)
-    console.log([`# total CPU ${chargedSeconds.toFixed(2)} s`, ...lines].join('\n'))
+    console.log([`# total CPU ${total.toFixed(2)} s`, ...lines].join('\n'))
   })
 }
 

@@ -1,8 +1,5 @@
 /** Summarizes the TAP output of test processes: what passed, what was skipped, what failed and why. */
 
-/** Starts the comment that precedes each file's tests. */
-export const FILE_COMMENT = 'file: '
-
 export interface Output {
   readonly stdout: string
   readonly stderr: string
@@ -20,6 +17,9 @@ export interface Tally {
   readonly skips: { readonly test: string; readonly reason: string }[]
 }
 
+/** Each file is a subtest of the process, so its top-level tests are indented once. */
+const FILE_START = '# Subtest: '
+const TOP_LEVEL = 4
 const POINT = /^( *)(not )?ok \d+(?: - (.*?))?(?: # (?:time=\S+|(?:skip|todo) ?(.*)))?(?: \{)?$/i
 const REPORT_END = /^ *(?:\.\.\.$|1\.\.\d)/
 /** The blocks and the lines of a failure report that the summary omits. */
@@ -36,25 +36,28 @@ export function tallyOutput(files: readonly string[], { stdout, stderr, failure 
   let why = inner
   let inReport = false
   for (const line of stdout.replace(NOISY_BLOCKS, '').split('\n')) {
-    if (line.startsWith(`# ${FILE_COMMENT}`)) current = tallies.find(({ file }) => line.endsWith(` ${file}`))
+    if (line.startsWith(FILE_START)) current = tallies.find(({ file }) => line === FILE_START + file)
     const [, indent, not, test = '', reason] = POINT.exec(line) ?? []
     if (indent === undefined) {
       inReport &&= !REPORT_END.test(line)
       if (inReport && !NOISE.test(line) && why.length < WHY_LINES_MAX) why.push(`  ${line.trim()}`)
       continue
     }
-    const failed = not !== undefined && reason === undefined
+    const isNested = indent.length > TOP_LEVEL
+    // A file's own result adds nothing to the failures of its tests.
+    const isRepeated = indent === '' && current !== undefined && current.failures.length > 0
+    const failed = not !== undefined && reason === undefined && !isRepeated
     // A top-level test's own report matters only if nothing inside it failed.
-    inReport = failed && (indent !== '' || inner.length === 0)
+    inReport = failed && (isNested || inner.length === 0)
     if (reason !== undefined) current?.skips.push({ test, reason })
-    if (indent !== '') {
+    if (isNested) {
       why = inner
       if (failed && why.length < WHY_LINES_MAX) why.push(`  ${test}`)
       continue
     }
     why = [test, ...inner.splice(0)]
     if (failed) (current ?? tallies[0]!).failures.push(why)
-    else if (current !== undefined && reason === undefined) current.passed++
+    else if (current !== undefined && indent !== '' && reason === undefined) current.passed++
   }
   const hasFailures = tallies.some(({ failures }) => failures.length > 0)
   const isComplete = /^1\.\.\d/m.test(stdout)

@@ -3,7 +3,7 @@
  * a string, and accept any array for `[]`. Loading this module replaces them in the root test and in every subtest.
  */
 import { isDeepStrictEqual } from 'node:util'
-import t, { type Extra, Test } from 'tap'
+import root, { type Extra, Test } from 'tap'
 
 type Fields = Readonly<Record<string, unknown>>
 type MessageExtra = [message?: string | Extra, extra?: Extra]
@@ -60,10 +60,18 @@ function makeStrict(test: Test): void {
   test.on('subtestAdd', (subtest) => subtest instanceof Test && makeStrict(subtest))
 }
 
-makeStrict(t)
+makeStrict(root)
+
+/** The default export: the test of the file that is running. If Node.js runs a file directly, that is the root test. */
+let fileTest: Test = root
+
+/** The runner calls this before it loads each file. A module that several files import is loaded only for the first. */
+export function setFileTest(test: Test): void {
+  fileTest = test
+}
 
 /** A pattern for any string that contains `text`. */
 export const containing = (text: string): RegExp => new RegExp(text.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&'))
 
 export type { Test }
-export default t
+export { fileTest as default }
