@@ -1,5 +1,6 @@
 /** Sweeps etcd's latency in virtual time: how high, how sudden, for which requests, and with how many members. */
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { onModel } from './support/cluster.js'
 import { Holder, SLOWNESS, slowDown, termOf } from './support/slow.js'
 
@@ -14,7 +15,7 @@ for (const members of [1, 3])
       for (const busy of [false, true]) {
         const holders: Holder[] = []
         for (const member of busy ? cluster.members : []) holders.push(await Holder.at(member))
-        for (const latencyMs of [700, 2_000])
+        for (const latencyMs of scaled([700, 2_000], [2_000]))
           for (const onsetMs of [STEP_MS, SPELL_MS / 2]) {
             const problems = new Set<unknown>()
             for (let ms = STEP_MS; ms <= SPELL_MS; ms += STEP_MS) {

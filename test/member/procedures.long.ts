@@ -1,5 +1,6 @@
-/** Every documented procedure on 1, 3 and 5 members, with each step also forgotten and repeated. */
+/** Every documented procedure, on several cluster sizes, with each step also forgotten and repeated. */
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { sweep } from './procedures.js'
 
-sweep(t, { sizes: [1, 3, 5], mistakes: true })
+sweep(t, scaled([1, 3, 5], [1, 3]))

@@ -240,12 +240,12 @@ async function follow(t: Test, procedure: Procedure, size: number, mistake?: Mis
 }
 
 /** One test per procedure and size. */
-export function sweep(t: Test, options: { readonly sizes: readonly number[]; readonly mistakes: boolean }): void {
+export function sweep(t: Test, sizes: readonly number[]): void {
   for (const procedure of PROCEDURES) {
-    for (const size of procedure.sizes.filter((one) => options.sizes.includes(one))) {
+    for (const size of procedure.sizes.filter((one) => sizes.includes(one))) {
       t.test(`${procedure.name}: cluster of ${size}`, async (t) => {
         const steps = await follow(t, procedure, size)
-        for (const step of options.mistakes ? steps : [])
+        for (const step of steps)
           for (const kind of ['forgotten', 'repeated'] as const) await follow(t, procedure, size, { kind, step })
       })
     }

@@ -35,7 +35,7 @@ export const accessMutants: readonly Mutant[] = [
     violates: 'a clock that is set back does not revive an expired key',
     find: 'expired === true || wallMs >= expiresMs',
     replace: 'wallMs >= expiresMs',
-    tests: ['test/access/cluster.test.ts'],
+    tests: ['test/access/cluster.long.ts'],
   },
   {
     name: 'access: a key that expires prevents a lockout',
@@ -56,14 +56,14 @@ export const accessMutants: readonly Mutant[] = [
     violates: 'revoking a key closes its sessions within a second',
     find: 'for (const session of this.#open) session.reauthorize()',
     replace: '',
-    tests: ['test/access/cluster.test.ts'],
+    tests: ['test/access/cluster.long.ts'],
   },
   {
     name: 'access: commands forwarded by a lagging member skip authentication',
     violates: 'commands admitted by a member that has not seen authentication enabled are not executed',
     find: 'sent?.authEnabled === false &&',
     replace: 'sent?.authEnabled === false && from === member &&',
-    tests: ['test/access/cluster.test.ts'],
+    tests: ['test/access/cluster.long.ts'],
   },
   {
     name: 'access: a JWT for another audience is accepted',

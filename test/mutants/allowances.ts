@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const SIMULATION = { tests: ['test/simulation/allowances.long.ts'], timeoutMs: 600_000 }
-const PATH = ['test/quota/take-path.test.ts']
+const PATH = ['test/quota/take-path.long.ts']
 const WAITING = ['test/client/quota/key-waiting-usage.test.ts']
 
 export const allowanceMutants: readonly Mutant[] = [

@@ -28,7 +28,7 @@ export const clusterMutants: readonly Mutant[] = [
     violates: 'a wiped member does not start a second cluster',
     find: 'this.#mayBootstrap && !listening &&',
     replace: 'this.#mayBootstrap &&',
-    tests: ['test/member/second-cluster.test.ts'],
+    tests: ['test/member/second-cluster.long.ts'],
   },
   {
     name: 'bootstrap: a conflicting cluster serves again after a restart',
@@ -36,7 +36,7 @@ export const clusterMutants: readonly Mutant[] = [
     find: 'await assertNoRecordedConflict(disk)',
     inFileWith: 'class RaftEngine',
     replace: 'void assertNoRecordedConflict',
-    tests: ['test/member/second-cluster.test.ts'],
+    tests: ['test/member/second-cluster.long.ts'],
   },
   {
     name: 'peers: members of another cluster are accepted',

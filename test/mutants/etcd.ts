@@ -36,14 +36,14 @@ export const etcdMutants: readonly Mutant[] = [
     violates: 'a member applies only records that continue its own log',
     find: "{ term: last.term, nonce })) return 'diverges'",
     replace: "{ term: last.term, nonce }) && known < 0) return 'diverges'",
-    tests: ['test/etcd/lifecycle.test.ts'],
+    tests: ['test/etcd/lifecycle.long.ts'],
   },
   {
     name: 'etcd: a takeover does not raise the fencing tokens',
     violates: 'no token is granted twice after a restore of etcd that nobody notices',
     find: 'nextTokenFloor(0, this.#options.session.clock.wallMs())',
     replace: 'nextTokenFloor(0, 0)',
-    tests: ['test/etcd/lifecycle.test.ts'],
+    tests: ['test/etcd/lifecycle.long.ts'],
   },
   {
     name: 'etcd: a server is marked as importing only after its upload',
@@ -72,6 +72,6 @@ export const etcdMutants: readonly Mutant[] = [
     violates: 'a restored directory becomes at most one cluster',
     find: 'target: await readRestoreTarget(disk, identity.directoryId)',
     replace: 'target: await readRestoreTarget(disk, identity.directoryId).then(() => null)',
-    tests: ['test/etcd/lifecycle.test.ts'],
+    tests: ['test/etcd/lifecycle.long.ts'],
   },
 ]

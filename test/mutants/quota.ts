@@ -149,7 +149,7 @@ export const quotaMutants: readonly Mutant[] = [
     violates: 'a new leader knows what was used and reset while it was away',
     find: 'version > this.#buckets.copyVersion + 1',
     replace: 'version < 0',
-    tests: ['test/quota/keyed/leader-catch-up.test.ts'],
+    tests: ['test/quota/keyed/leader-catch-up.long.ts'],
   },
   {
     name: 'quota: a take that does not wait ignores the queue of its key',

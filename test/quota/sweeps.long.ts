@@ -1,4 +1,5 @@
 /** The guarantees of quotas across rates, bursts, costs, clients and members. The checks are in sweeps.ts. */
+import { scaled } from '../support/effort.js'
 import {
   largeAmongSmall,
   largePoller,
@@ -9,8 +10,8 @@ import {
   tryTakeWithCapacity,
 } from './sweeps.js'
 
-/** Each row on one member and on three. */
-const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => [1, 3].map((members) => ({ members, ...row })))
+/** Each row on three members, and at full effort also on one. */
+const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => scaled([1, 3], [3]).map((members) => ({ members, ...row })))
 const ones = (count: number): readonly number[] => new Array<number>(count).fill(1)
 
 tryTakeWithCapacity(

@@ -3,11 +3,12 @@
  * these.
  */
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { MINUTE_MS, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
 const SHAPES = [
   ...shapes(
-    [4, 6, 12, 20],
+    scaled([4, 6, 12, 20], [4, 12]),
     [
       [1, 0],
       [2, 1],
@@ -16,7 +17,7 @@ const SHAPES = [
     ],
   ),
   ...shapes([40], [[2, 1]]),
-  ...shapes([200], [[4, 2]]),
+  ...shapes(scaled([200], []), [[4, 2]]),
 ]
 
 t.test('a poisonous tenant is contained for an hour', async (t) => {

@@ -1,4 +1,4 @@
-/** When a paused leader's read barrier counts as a confirmation. test/quota/keyed/paused-leader.test.ts uses real logs. */
+/** When a paused leader's read barrier counts as a confirmation. test/quota/keyed/paused-leader.long.ts uses real logs. */
 import { setImmediate as nextIteration } from 'node:timers/promises'
 import type { ReplicatedLog } from '#server/log/index.js'
 import { PauseGuard } from '#server/replica/time/pause-guard.js'

@@ -1,3 +1,0 @@
-import { resize } from '../support/resize-scenarios.js'
-
-resize(1)
