@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient, type Duration } from '@leasehold/client'
 import { LIMITS } from '@leasehold/protocol'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
-import t, { type Test } from '#tap'
+import { processTest, type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { inProcess, scratch } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
@@ -20,7 +20,7 @@ const MEMBERS = ['n1', 'n2', 'n3']
 const KEY = 'a'.repeat(64)
 export const AUTH = { authorization: `Bearer ${KEY}` }
 export const ca = new CertificateAuthority('ca')
-const files = new CertificateFiles(t)
+const files = new CertificateFiles(processTest)
 const certificate = files.write('search', ca.issue('search'), [ca])
 export const options = (...names: ProxyName[]) => {
   const skip = programsMissing(...names)

@@ -9,12 +9,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
-import t, { type Test } from '#tap'
+import { processTest, type Test } from '#tap'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-installs-'))
-t.teardown(() => rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
+processTest.teardown(() => rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
 /** The environment of a user's shell, without the variables that the test runner and npm set. */
 const env = {

@@ -10,7 +10,7 @@ export const takeMutants: readonly Mutant[] = [
     violates: 'a take is denied only if a shared quota lacks tokens',
     find: 'lacking.some(({ account, least }) => account.wasShortOf(least))',
     replace: 'lacking.length > 0',
-    tests: ['test/quota/take-path.test.ts'],
+    tests: ['test/quota/take-path.long.ts'],
   },
   {
     name: 'take: a denied take spends the shared tokens that it held',

@@ -11,7 +11,8 @@ import {
 } from './sweeps.js'
 
 /** Each row on three members, and at full effort also on one. */
-const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => scaled([1, 3], [3]).map((members) => ({ members, ...row })))
+const both = <Row>(rows: readonly Row[]) =>
+  rows.flatMap((row) => scaled([1, 3], [3]).map((members) => ({ members, ...row })))
 const ones = (count: number): readonly number[] => new Array<number>(count).fill(1)
 
 tryTakeWithCapacity(

@@ -2,11 +2,11 @@
  * Runs a release's programs as their users do after upgrading the servers: with this version's client library, and with
  * the library of each release that had what they use.
  */
-import { writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import * as current from '@leasehold/client'
-import t, { type Test } from '#tap'
+import t, { processTest, type Test } from '#tap'
 import { HANG_MS } from '../support/until.js'
 import { servingAtMidMonth } from './clock.js'
 import { type Release, releasedText, releasesSince } from './releases.js'
@@ -21,7 +21,9 @@ export interface Setup {
 }
 
 /** Inside the repository, where a released library finds its dependencies. */
-const folder = t.testdir()
+const folder = resolve(`.tap/fixtures/released-${process.pid}`)
+mkdirSync(folder, { recursive: true })
+processTest.teardown(() => rmSync(folder, { recursive: true }))
 /** The programs that use the same library share a server. */
 const urls = new Map<Library, string>()
 

@@ -6,6 +6,7 @@ import { dirname, join, relative } from 'node:path'
 export type Kind = 'test' | 'long' | 'soak'
 
 const SEED_MODULE = 'test/support/seed.ts'
+const EFFORT_MODULE = 'test/support/effort.ts'
 
 export const kindOf = (file: string) => /\.(test|long|soak)\.ts$/.exec(file)?.[1] as Kind | undefined
 export const isQuick = (file: string): boolean => kindOf(file) === 'test'
@@ -40,13 +41,18 @@ export function select(all: readonly string[], paths: readonly string[], kinds: 
   return paths.length === 0 ? suite : [...new Set(selected)]
 }
 
-/** Whether a test imports the seed, directly or through other test modules. */
-export function isSeeded(file: string): boolean {
+/** Whether a test depends on TEST_SEED. */
+export const isSeeded = (file: string): boolean => imports(file, SEED_MODULE)
+/** Whether a test depends on TEST_EFFORT. */
+export const isScaled = (file: string): boolean => imports(file, EFFORT_MODULE)
+
+/** Whether `file` imports `target`, directly or through other test modules. */
+function imports(file: string, target: string): boolean {
   const reached = new Set([file])
   for (const module of reached)
-    for (const [, path] of readFileSync(module, 'utf8').matchAll(/ from '(\.[^']*)\.js'$/gm)) {
+    for (const [, path] of readFileSync(module, 'utf8').matchAll(/(?: from|^import) '(\.[^']*)\.js'$/gm)) {
       const imported = join(dirname(module), `${path}.ts`)
       if (existsSync(imported)) reached.add(imported)
     }
-  return reached.has(SEED_MODULE)
+  return reached.has(target)
 }

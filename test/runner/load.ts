@@ -13,15 +13,8 @@ delete process.env.NODE_V8_COVERAGE
 const { default: root, setFileTest } = await loadLeanTap()
 reportCpuTime(root)
 
-function failCutShort(): void {
-  console.error('it exited before the end of a test file')
-  process.exitCode = 1
-}
-
-process.once('exit', failCutShort)
 for (const file of files)
   await root.test(file, async (t) => {
     setFileTest(t)
     await import(pathToFileURL(compiled(file)).href).catch((error) => t.error(error))
   })
-process.off('exit', failCutShort)

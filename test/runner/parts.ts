@@ -1,11 +1,12 @@
 /** The parts of `npm run soak`. */
-import { isSeeded, isUnder, kindOf } from './files.js'
+import { isScaled, isSeeded, isUnder, kindOf } from './files.js'
 
 /** The `*.soak.ts` files of each part, by path prefix. The first match applies, and the last part has the rest. */
 export const PARTS: Readonly<Record<string, readonly string[]>> = {
   quarter: ['simulation/quarter/'],
   simulation: ['simulation/'],
   properties: ['machine/'],
+  sweeps: [],
   chaos: ['chaos/'],
   durability: ['kill/', 'storage/', 'cli/cluster/damage'],
   etcd: ['etcd/'],
@@ -14,14 +15,17 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   install: ['install/', 'repo/'],
   bench: ['bench/'],
   memory: ['member/heap-budgets'],
+  'steady-load': ['client/steady-load', 'python/steady-locks'],
+  'mutant-builds': ['mutants/compile'],
   mutants: ['mutants/'],
   timing: [''],
 }
 
-/** The gate's randomized tests are in `properties`, which gives them fresh seeds. Its other tests are in no part. */
+/** A test of the gate is in `properties` if it is randomized, or else in `sweeps` if it has more cases at full effort. */
 export function partOf(file: string): string | undefined {
   if (kindOf(file) === 'soak') return Object.keys(PARTS).find((part) => isUnder(file, PARTS[part]!))
-  return isSeeded(file) ? 'properties' : undefined
+  if (isSeeded(file)) return 'properties'
+  return isScaled(file) ? 'sweeps' : undefined
 }
 
 /** Selects the files of `parts` from `all`, in the order of the parts. Without any, selects all parts. */

@@ -1,4 +1,5 @@
 /** Decides which test files share a process, which processes may overlap, and in what order they start. */
+import { dirname } from 'node:path'
 import { isQuick, isUnder, kindOf } from './files.js'
 
 /** One test process. */
@@ -13,42 +14,56 @@ export interface Job {
 /** How many jobs run at once, chosen for two cores. Tests with real processes wait for half of their time. */
 export const JOBS_MAX = 4
 
-/** The slow tests that run in virtual time. They start first, so that they do not compete with real processes. */
-export const VIRTUAL = ['simulation/', 'replica/', 'quota/', 'machine/', 'member/procedures', 'etcd/slow']
-/** These start next, so that a run does not end with one long job on an idle machine. */
-export const SLOWEST = ['chaos/', 'console/', 'tour/', 'python/', 'deploy/']
+/** The soak's tests that run in virtual time, and so may overlap. */
+export const VIRTUAL = ['simulation/', 'machine/']
+/** These start first, in this order, so that a run does not end with one long job on an idle machine. */
+export const SLOWEST = [
+  'cli/cluster/',
+  'console/',
+  'simulation/',
+  'deploy/',
+  'tour/',
+  'python/',
+  'chaos/',
+  'cluster/',
+  'etcd/real/',
+  'released/',
+]
+/** The long tests of a folder share a process, except for these, which measure its heap or change its global state. */
+export const UNSHARED = ['machine/heap-bytes', 'client/retention', 'client/tracing', 'chaos/']
 
 /**
  * The folders whose quick tests share a process, because loading and compiling the code costs more than most tests. The
  * jobs start in this order. The folders that are not listed form the job `other`.
  */
 const SHARED: Readonly<Record<string, readonly string[]>> = {
+  client: ['client/', 'quota/'],
   other: [],
   machine: ['machine/', 'protocol/', 'tls/'],
   processes: ['cli/', 'cluster/', 'kill/', 'released/', 'tour/'],
   http: ['access/', 'gateway/', 'http/', 'session/'],
-  client: ['client/', 'quota/'],
   storage: ['etcd/', 'peers/', 'storage/'],
 }
 
 const isExclusive = (file: string): boolean => kindOf(file) === 'soak' && !isUnder(file, VIRTUAL)
 
+function jobNameOf(file: string): string {
+  if (isQuick(file)) return Object.keys(SHARED).find((name) => isUnder(file, SHARED[name]!)) ?? 'other'
+  return kindOf(file) === 'long' && !isUnder(file, UNSHARED) ? dirname(file) : file
+}
+
 function rankOf(file: string): number {
-  if (isUnder(file, VIRTUAL)) return 0
-  return isUnder(file, SLOWEST) && !isExclusive(file) ? 1 : 2
+  const rank = isExclusive(file) ? -1 : SLOWEST.findIndex((prefix) => isUnder(file, [prefix]))
+  return rank < 0 ? SLOWEST.length : rank
 }
 
 /** Returns the jobs that run `files`, in the order in which they start. */
 export function plan(files: readonly string[]): Job[] {
-  const names = Object.keys(SHARED)
-  const jobOf = (file: string) => names.find((name) => isUnder(file, SHARED[name]!)) ?? 'other'
-  const quick = names
-    .map(
-      (name): Job => ({ name, files: files.filter((file) => isQuick(file) && jobOf(file) === name), exclusive: false }),
-    )
-    .filter(({ files }) => files.length > 0)
   const slow = files.filter((file) => !isQuick(file)).sort((a, b) => rankOf(a) - rankOf(b))
-  return [...quick, ...slow.map((file) => ({ name: file, files: [file], exclusive: isExclusive(file) }))]
+  return [...new Set([...Object.keys(SHARED), ...slow.map(jobNameOf)])].flatMap((name) => {
+    const own = files.filter((file) => jobNameOf(file) === name)
+    return own.length === 0 ? [] : { name, files: own, exclusive: own.some(isExclusive) }
+  })
 }
 
 /** Runs the jobs that may overlap, and then the exclusive ones. */

@@ -12,7 +12,7 @@ const TIMEOUT_MINUTES = { test: 20, long: 25, soak: 120 }
 /** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
 const GRACE_MS = 60_000
 /** A larger young generation saves about a tenth of the CPU time. */
-const NODE_FLAGS = ['--enable-source-maps', '--max-semi-space-size=64']
+const NODE_FLAGS = ['--max-semi-space-size=64']
 
 const children = new Set<ChildProcess>()
 // npm and supervisors signal only this process.
@@ -22,9 +22,9 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     process.kill(process.pid, signal)
   })
 
-export async function runJob({ files }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
+export async function runJob({ files }: Job, env: NodeJS.ProcessEnv, nodeFlags: readonly string[]): Promise<Output> {
   const timeoutMs = TIMEOUT_MINUTES[kindOf(files[0]!)!] * 60_000
-  const child = spawn(process.execPath, [...NODE_FLAGS, LOAD, ...files], {
+  const child = spawn(process.execPath, [...NODE_FLAGS, ...nodeFlags, LOAD, ...files], {
     // Extra certificates delay the start of every Node.js process, and tests bring their own.
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -7,8 +7,8 @@ import { parse } from 'yaml'
 import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
 import { compiled, isSeeded, isUnder, select, testFiles } from './files.js'
-import { PARTS, selectParts } from './parts.js'
-import { JOBS_MAX, plan, SLOWEST, schedule, VIRTUAL } from './plan.js'
+import { PARTS, partOf, selectParts } from './parts.js'
+import { JOBS_MAX, plan, SLOWEST, schedule, UNSHARED, VIRTUAL } from './plan.js'
 
 const ALL = testFiles()
 const GATE = select(ALL, [], ['test', 'long'])
@@ -32,7 +32,7 @@ t.test('every file is in the gate or in the soak, and every prefix applies to a 
   )
   const unused = (prefixes: string[], files: string[]) =>
     prefixes.filter((prefix) => !files.some((file) => isUnder(file, [prefix])))
-  t.same(unused([...VIRTUAL, ...SLOWEST], select(ALL, [], ['long', 'soak'])), [])
+  t.same(unused([...VIRTUAL, ...SLOWEST, ...UNSHARED], select(ALL, [], ['long', 'soak'])), [])
   t.same(unused(Object.values(PARTS).flat(), select(ALL, [], ['soak'])), [])
 })
 
@@ -58,13 +58,26 @@ t.test('a test is randomized if it imports the seed through any module', async (
   t.equal(isSeeded('test/simulation/raft.long.ts'), false)
 })
 
+t.test('the soak runs the cases that the gate omits', async (t) => {
+  const files = ['test/machine/property.test.ts', 'test/client/rpc/burst.long.ts', 'test/repo/coverage.test.ts']
+  t.same(files.map(partOf), ['properties', 'sweeps', undefined])
+})
+
+t.test("a folder's long tests share a process, unless they need their own", async (t) => {
+  const files = ['a', 'b', 'heap-bytes', 'pools/c'].map((name) => `test/machine/${name}.long.ts`)
+  t.same(
+    plan(files).map((job) => job.files),
+    [files.slice(0, 2), [files[2]], [files[3]]],
+  )
+})
+
 t.test("jobs overlap, except for the soak's tests in real time", async (t) => {
-  const long = Array.from({ length: JOBS_MAX }, (_, at) => `test/a/${at}.long.ts`)
+  const long = Array.from({ length: JOBS_MAX }, (_, at) => `test/${at}/x.long.ts`)
   const alone = ['test/a/x.soak.ts', 'test/a/y.soak.ts']
   const starts: [file: string, running: number][] = []
   let running = 0
-  await schedule(plan([...alone, ...long, 'test/simulation/x.soak.ts']), async ({ name }) => {
-    starts.push([name, ++running])
+  await schedule(plan([...alone, ...long, 'test/simulation/x.soak.ts']), async ({ files }) => {
+    starts.push([files.join(), ++running])
     await setImmediate()
     running--
   })
@@ -87,7 +100,7 @@ function runOn(
   for (const [name, code] of Object.entries(files))
     for (const path of [`test/${name}.ts`, compiled(`test/${name}.ts`)]) {
       mkdirSync(dirname(join(cwd, path)), { recursive: true })
-      writeFileSync(join(cwd, path), `import t from '${import.meta.resolve('tap')}'\n${code}`)
+      writeFileSync(join(cwd, path), `import t from '${import.meta.resolve('#tap')}'\n${code}`)
     }
   const options = { cwd, env: { PATH: process.env.PATH, TEST_SEED: '7' } }
   return new Promise((resolve) =>
@@ -141,9 +154,21 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
       ...failed('b/fails.test', '  oops'),
       ...failed('b/program.test', '  inner: skipped: needs etcd'),
       ...failed('b/uncaught.test', '  rejects'),
-      ...failed('c/exits.long', '  the process ended with exit code 1', '  it exited before the end of a test file'),
+      ...failed('c/exits.long', '  test unfinished'),
       'tests: 4 passed, 6 failed, 2 skipped',
     ],
+  ])
+})
+
+t.test("a file's teardown runs before the next file, and an error after the last test fails the run", async (t) => {
+  const files = {
+    'a/a.long': `t.teardown(() => { globalThis.isTornDown = true })\n${PASSES}`,
+    'a/b.long': "await t.test('follows', async (t) => t.equal(globalThis.isTornDown, true))",
+    'b/late.long': `process.once('beforeExit', () => setImmediate(() => { throw 'late' }))\n${PASSES}`,
+  }
+  t.same(await runOn(t, files, 'main', '--long'), [
+    1,
+    [...failed('b/late.long', '  the process ended with exit code 1', '  late'), 'long tests: 3 passed, 1 failed'],
   ])
 })
 

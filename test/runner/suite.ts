@@ -23,9 +23,13 @@ const MACHINE_LIMIT =
 const formatSeconds = (seconds: number): string => `${seconds.toFixed(1)} s`.padStart(8)
 export const hasFailed = ({ failures }: Tally): boolean => failures.length > 0
 
-async function runAndPrint(job: Job, { env, requirePrograms }: SuiteOptions): Promise<Tally[]> {
+async function runAndPrint(
+  job: Job,
+  { env, requirePrograms }: SuiteOptions,
+  nodeFlags: readonly string[],
+): Promise<Tally[]> {
   const startMs = performance.now()
-  const output = await runJob(job, env)
+  const output = await runJob(job, env, nodeFlags)
   const log = `${LOGS}/${job.name.replaceAll('/', '-')}.log`
   writeFileSync(log, output.stdout + output.stderr)
   const tallies = tallyOutput(job.files, output)
@@ -44,12 +48,14 @@ async function runAndPrint(job: Job, { env, requirePrograms }: SuiteOptions): Pr
 export async function runSuite(files: readonly string[], options: SuiteOptions): Promise<Tally[]> {
   mkdirSync(LOGS, { recursive: true })
   const tallies: Tally[] = []
+  // Source maps slow down loading, so only a run of one file has them, such as the rerun of a failure.
+  const nodeFlags = files.length === 1 ? ['--enable-source-maps'] : []
   const running = new Set<string>()
   const progress = setInterval(() => console.log(`still running: ${[...running].join(', ')}`), PROGRESS_MS)
   await schedule(plan(files), async (job) => {
     if (options.untilMs !== undefined && Date.now() >= options.untilMs) return
     running.add(job.name)
-    tallies.push(...(await runAndPrint(job, options)))
+    tallies.push(...(await runAndPrint(job, options, nodeFlags)))
     running.delete(job.name)
     progress.refresh()
   })

@@ -1,4 +1,4 @@
-/** How many cases the property tests, sweeps and seed loops try: TEST_EFFORT is `quick` (the default) or `full` (CI). */
+/** How many cases property tests, sweeps and seed loops try: TEST_EFFORT is `quick` (the default) or `full`. */
 const effort = process.env.TEST_EFFORT ?? 'quick'
 if (effort !== 'quick' && effort !== 'full') throw new Error(`TEST_EFFORT must be quick or full, got "${effort}"`)
 

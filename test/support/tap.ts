@@ -65,10 +65,13 @@ makeStrict(root)
 /** The default export: the test of the file that is running. If Node.js runs a file directly, that is the root test. */
 let fileTest: Test = root
 
-/** The runner calls this before it loads each file. A module that several files import is loaded only for the first. */
+/** The runner calls this before it loads each file. */
 export function setFileTest(test: Test): void {
   fileTest = test
 }
+
+/** A module that several files import is loaded only once, so this test must own what it creates at its top level. */
+export const processTest: Test = root
 
 /** A pattern for any string that contains `text`. */
 export const containing = (text: string): RegExp => new RegExp(text.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&'))

@@ -9,7 +9,7 @@ import { pemText } from '@leasehold/protocol'
 import { Credentials } from '@leasehold/server/tls'
 import { tlsReader } from '#server/cli/api/tls.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
-import t from '#tap'
+import t, { processTest } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
 
@@ -29,7 +29,7 @@ function chain(issuer: CertificateAuthority, ...rest: (CertificateAuthority | st
   return { cert: cert + rest.map((one) => (typeof one === 'string' ? one : one.cert)).join(''), key }
 }
 
-const files = new CertificateFiles(t)
+const files = new CertificateFiles(processTest)
 const paths = { cert: files.path('cert'), key: files.path('key'), ca: files.path('ca') }
 function write(texts: Partial<Record<keyof typeof paths, string | Buffer>>): void {
   for (const name of ['cert', 'key', 'ca'] as const)

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t, { type Test } from '#tap'
+import { processTest, type Test } from '#tap'
 import { copyDirectory, type Damage, damagedCopy, describeDamage } from '../../storage/support/damage.js'
 import { type Outcome, type Server, startLeasehold, untilServing } from '../../support/process.js'
 
@@ -26,7 +26,7 @@ export interface Content {
 }
 
 export const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'leasehold-cli-damage-'))
-t.teardown(() => rmSync(root, { recursive: true, force: true }))
+processTest.teardown(() => rmSync(root, { recursive: true, force: true }))
 
 /** Starts a server. Returns its outcome instead if it refuses to start. */
 export async function start(data: string): Promise<Server | Outcome> {

@@ -7,15 +7,12 @@ import { scaled } from '../../support/effort.js'
 import { MINUTE_MS, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
 const SHAPES = [
-  ...shapes(
-    scaled([4, 6, 12, 20], [4, 12]),
-    [
-      [1, 0],
-      [2, 1],
-      [4, 2],
-      [8, 4],
-    ],
-  ),
+  ...shapes(scaled([4, 6, 12, 20], [4, 12]), [
+    [1, 0],
+    [2, 1],
+    [4, 2],
+    [8, 4],
+  ]),
   ...shapes([40], [[2, 1]]),
   ...shapes(scaled([200], []), [[4, 2]]),
 ]

@@ -1,0 +1,13 @@
+/** How the usage report splits a window by plan. */
+import { usageDetails } from '#protocol/quota/usage-csv.js'
+import t from '#tap'
+
+t.test("a window's grant is reported once, with its last plan", async (t) => {
+  const free = { plan: 'free', used: 3, reserved: 0, cleared: 4, clearedReserved: 1 }
+  const pro = { plan: 'pro', used: 7, reserved: 2, cleared: 0, clearedReserved: 0 }
+  const window = { key: 'acme', per: 'month', start: '2026-01-01', end: '2026-02-01' } as const
+  t.same(usageDetails({ ...window, used: 10, granted: 50, plan: 'pro', plans: [free, pro] }), [
+    { ...free, granted: 0, billable: 6 },
+    { ...pro, granted: 50, billable: 5 },
+  ])
+})
