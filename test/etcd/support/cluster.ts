@@ -44,7 +44,7 @@ export class EngineCluster extends MemoryCluster<VirtualNetwork, Member> {
         member.record(await inner.createLog(store, ...rest), store.recovered.identity.clusterId)
       return { ...inner, createLog }
     }
-    super({ ...options, engine: recorded, seed: SEED, stepMs: STEP_MS }, virtualNetwork)
+    super({ replica: {}, ...options, engine: recorded, seed: SEED, stepMs: STEP_MS }, virtualNetwork)
     this.engine = engine ?? null
     this.setup = setup
     this.#beforeStep = beforeStep
