@@ -1,7 +1,7 @@
 /**
  * `npm run mutants -- [--only TEXT]... [--sample N] [--gate] [--jobs N]`: applies each mutant to a scratch copy and
  * expects a test to fail. Exits with 1 if a mutant survives or does not compile. `--sample` picks N mutants by
- * TEST_SEED. `--gate` runs only the tests that are in the gate, with its effort.
+ * TEST_SEED. `--gate` runs only the tests that are in the gate, at quick effort.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'

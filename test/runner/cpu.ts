@@ -40,8 +40,11 @@ export function reportCpuTime(root: Test): void {
 /** The total that a process reported, or 0 if it was killed first. */
 export const reportedCpuSeconds = (stdout: string): number => Number(/^# total CPU (\S+) s$/m.exec(stdout)?.[1] ?? 0)
 
+/** After `exec`, a process inherits the time of the shell's earlier children, such as the build. */
+const INHERITED_SECONDS = cpuSeconds()
+
 /** The elapsed time and the CPU time of this process, with its finished jobs. */
 export function describeTotalTime(): string {
-  const cpu = process.platform === 'linux' ? ` (CPU ${cpuSeconds().toFixed(1)} s)` : ''
+  const cpu = process.platform === 'linux' ? ` (CPU ${(cpuSeconds() - INHERITED_SECONDS).toFixed(1)} s)` : ''
   return `${process.uptime().toFixed(1)} s${cpu}`
 }

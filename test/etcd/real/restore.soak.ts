@@ -1,4 +1,4 @@
-/** A restore of a real etcd that no member outlives. In the gate, lifecycle.test.ts checks this on the etcd model. */
+/** A restore of a real etcd that no member outlives. In the gate, lifecycle.long.ts checks this on the etcd model. */
 import './pinned-etcd.js'
 import t from '#tap'
 import { WITH_ETCD } from './deployment.js'
