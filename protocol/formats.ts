@@ -11,7 +11,7 @@ export interface Formats {
 }
 
 /** The formats that this release supports. */
-export const FORMATS: Formats = { min: 1, max: 6 }
+export const FORMATS: Formats = { min: 1, max: 7 }
 
 /** Adds quotas. */
 export const QUOTA_FORMAT = 2
@@ -129,6 +129,12 @@ export const USAGE_RECORD_FORMAT = 6
 
 /** A release can keep the lease held for a while. */
 export const KEEP_LEASE_FORMAT = 6
+
+/** Adds subscriptions, which end a key's month early and start another. */
+export const SUBSCRIPTION_FORMAT = 7
+
+/** Records the old and new settings of quotas and pools in the history. */
+export const SETTING_HISTORY_FORMAT = 7
 
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -35,8 +35,14 @@ export const USAGE_RECORD_REVISION = 4
 /** Adds the paused quotas to the welcome frame. */
 export const WELCOME_PAUSES_REVISION = 4
 
+/** Adds the quota's `whenUnavailable` to the replies to takes. */
+export const OUTAGE_POLICY_REVISION = 5
+
+/** Adds `keySubscribe`. */
+export const SUBSCRIPTION_REVISION = 5
+
 /** The newest revision that this release speaks. */
-export const REVISION = ACKNOWLEDGE_REVISION
+export const REVISION = SUBSCRIPTION_REVISION
 
 /** The revision of a session, given the header that the client sent. */
 export function negotiateRevision(offered: unknown): number {

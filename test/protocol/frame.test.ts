@@ -52,7 +52,7 @@ t.test('a hello frame matches the golden bytes', async (t) => {
 })
 
 t.test('a session uses the lower revision of client and member, or the first without a valid offer', async (t) => {
-  t.same(['1', '2', '3', '4', '999999999'].map(negotiateRevision), [1, 2, 3, REVISION, REVISION])
+  t.same(['1', '2', '3', '4', '999999999'].map(negotiateRevision), [1, 2, 3, 4, REVISION])
   t.same([undefined, '', '0', '-1', '2.5', '2, 2', ['2']].map(negotiateRevision), [1, 1, 1, 1, 1, 1, 1])
   t.same([revisionOfEvent({ type: 'quotaSet' }), revisionOfEvent({ type: 'keyBlocked' })], [1, 2])
 })
