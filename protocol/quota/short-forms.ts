@@ -25,12 +25,13 @@ const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
 export function parseRateForm(text: string): Bandwidth | null {
   const [, tokens, per = '', burst] = RATE.exec(text) ?? []
   if (tokens === undefined) return null
-  const perMs = checkMs(parseTime(per), 'TIME', 1, LIMITS.quotaPerMsMax)
+  const perMs = checkMs(parseRateTime(per), 'TIME', 1, LIMITS.quotaPerMsMax)
   const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
   return { tokens: whole(tokens, 'TOKENS'), perMs, burst: burst === undefined ? 0 : whole(burst, 'BURST') }
 }
 
-function parseTime(text: string): number {
+/** Parses the TIME of a rate, such as `m` or `10s`, into milliseconds. Throws ProtocolError. */
+export function parseRateTime(text: string): number {
   try {
     return parseDuration(/^\d/.test(text) ? text : `1${text}`)
   } catch {

@@ -444,7 +444,7 @@ function checkPlans(value: unknown): QuotaSpec['plans'] {
   return Object.fromEntries(plans)
 }
 
-function checkBandwidth(value: unknown, field: string): Bandwidth {
+export function checkBandwidth(value: unknown, field: string): Bandwidth {
   if (typeof value === 'string') {
     const rate = parseRateForm(value)
     if (rate === null) throw invalidValue(field, 'TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s', value)

@@ -1,0 +1,126 @@
+/** Updates of a quota. An update changes only what it names, whereas setting a quota replaces its whole spec. */
+import { invalidArgument, invalidValue } from '../protocol-error.js'
+import { checkArray, checkText } from '../validate/checks.js'
+import { type Allowance, checkAllowances, checkPeriod, type Period } from './allowance.js'
+import { parseRateForm, parseRateTime } from './short-forms.js'
+import {
+  type Bandwidth,
+  checkBandwidth,
+  checkQuotaSpec,
+  hasAllowanceFields,
+  type QuotaPlan,
+  type QuotaSettings,
+  type QuotaSpec,
+  shownSpec,
+  withAllowanceDefaults,
+} from './spec.js'
+
+type RateInput = (Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }) | `${number}/${string}`
+type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
+
+/** Changes to the limits of a quota or a plan. Limits with other periods are kept. */
+export interface PlanUpdate {
+  /** Each replaces the rate with the same period, or is added. If it omits the burst, a custom burst is kept. */
+  readonly bandwidths?: readonly RateInput[] | undefined
+  /** Each replaces the allowance with the same period, or is added. */
+  readonly allowances?: readonly (Allowance | `${number}/${Period}`)[] | undefined
+  /** The periods of the rates to remove, such as `'m'` or `'10s'`. */
+  readonly removeBandwidths?: readonly string[] | undefined
+  /** The periods of the allowances to remove. */
+  readonly removeAllowances?: readonly Period[] | undefined
+}
+
+/** Changes to a quota. Whatever is omitted or undefined keeps its value. */
+export interface QuotaUpdate extends PlanUpdate, Optional<QuotaSettings> {
+  readonly timeZone?: string | undefined
+  /** Changes or adds these plans. Null removes one. */
+  readonly plans?: Readonly<Record<string, PlanUpdate | null | undefined>> | undefined
+  /** Changes or adds the overrides of these keys. Null removes one. */
+  readonly keys?: readonly (readonly [key: string, quota: string | null])[] | undefined
+}
+
+/**
+ * Returns the spec to set in place of `stored`, which must be a checked spec. Applying an update twice has the effect of
+ * applying it once. Throws ProtocolError INVALID_ARGUMENT if the update or the result is invalid.
+ */
+export function updateQuotaSpec(stored: QuotaSpec, update: QuotaUpdate): QuotaSpec {
+  const { bandwidths, allowances = [], ...before } = shownSpec(stored)
+  const { plans: planUpdates = {}, keys: keyUpdates = [], ...own } = definedFields(update, 'the update')
+  const plans = new Map<string, QuotaPlan>(Object.entries(before.plans))
+  for (const [name, plan] of Object.entries(definedFields(planUpdates, 'plans'))) {
+    const field = `plans.${name}`
+    if (plan === null) plans.delete(name)
+    else plans.set(name, updateLimits(plans.get(name) ?? { bandwidths: [] }, definedFields(plan, field), `${field}.`))
+  }
+  const keys = new Map<unknown, unknown>(before.keys)
+  for (const [at, pair] of checkArray(keyUpdates, 'keys').entries()) {
+    const [key, quota] = checkArray(pair, `keys[${at}]`)
+    if (quota === null) keys.delete(key)
+    else keys.set(key, quota)
+  }
+  const after = checkQuotaSpec({
+    ...before,
+    ...updateLimits({ bandwidths, allowances }, own, ''),
+    plans: Object.fromEntries(plans),
+    keys: [...keys],
+  })
+  // The cluster keeps the allowances that a spec omits, so a removal must be explicit.
+  return hasAllowanceFields(stored) ? withAllowanceDefaults(after) : after
+}
+
+function definedFields(value: unknown, field: string): Record<string, unknown> {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalidValue(field, 'an object', value)
+  return Object.fromEntries(Object.entries(value).filter(([, one]) => one !== undefined))
+}
+
+/** The update's other fields pass through, to be checked with the whole spec. */
+function updateLimits(before: QuotaPlan, update: Record<string, unknown>, prefix: string): QuotaPlan {
+  const { bandwidths, allowances, removeBandwidths = [], removeAllowances = [], ...others } = update
+  const each = <T>(list: unknown, name: string, check: (value: unknown, field: string) => T) =>
+    checkArray(list, prefix + name).map((value, at) => check(value, `${prefix}${name}[${at}]`))
+  // An empty list is probably meant to remove every limit.
+  const given = (list: unknown, name: string, remover: string) => {
+    if (list === undefined) return []
+    if (checkArray(list, prefix + name).length > 0) return list
+    throw invalidArgument(`${prefix}${name} is empty, which changes nothing; to remove limits, use ${remover}`)
+  }
+  const rates = mergeByPeriod(
+    before.bandwidths,
+    each(given(bandwidths, 'bandwidths', 'removeBandwidths'), 'bandwidths', (rate, field) =>
+      withCustomBurst(rate, field, before.bandwidths),
+    ),
+    each(removeBandwidths, 'removeBandwidths', (time, field) => parseRateTime(checkText(time, field))),
+    ({ perMs }) => perMs,
+    `${prefix}bandwidths`,
+  )
+  const counted = mergeByPeriod(
+    before.allowances ?? [],
+    checkAllowances(given(allowances, 'allowances', 'removeAllowances'), `${prefix}allowances`),
+    each(removeAllowances, 'removeAllowances', checkPeriod),
+    ({ per }) => per,
+    `${prefix}allowances`,
+  )
+  return { ...others, bandwidths: rates, ...(counted.length > 0 && { allowances: counted }) }
+}
+
+/** A burst is custom if it differs from its default, the rate's tokens. */
+function withCustomBurst(given: unknown, field: string, before: readonly Bandwidth[]): Bandwidth {
+  const rate = checkBandwidth(given, field)
+  const { burst } = typeof given === 'string' ? parseRateForm(given)! : (given as Partial<Bandwidth>)
+  const custom = before.find((old) => old.perMs === rate.perMs && old.burst !== old.tokens)
+  return burst || custom === undefined ? rate : { ...rate, burst: custom.burst }
+}
+
+function mergeByPeriod<Limit, Per>(
+  before: readonly Limit[],
+  changed: readonly Limit[],
+  removed: readonly Per[],
+  periodOf: (limit: Limit) => Per,
+  field: string,
+): Limit[] {
+  const named = [...changed.map(periodOf), ...removed]
+  if (new Set(named).size < named.length) throw invalidArgument(`the update names a period of ${field} twice`)
+  const limits = new Map([...before, ...changed].map((limit) => [periodOf(limit), limit]))
+  for (const period of removed) limits.delete(period)
+  return [...limits.values()]
+}
