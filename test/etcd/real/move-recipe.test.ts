@@ -1,5 +1,5 @@
 /**
- * Pastes the first step of "Move etcd" into a shell, with stand-ins for the tools of each etcd release. The tests of the
+ * Pastes steps of "Move etcd" into a shell, with stand-ins for the tools of each etcd release. The tests of the
  * manual run the whole recipe with real tools, but only those of one release.
  */
 import { spawnSync } from 'node:child_process'
@@ -26,4 +26,16 @@ t.test('"Move etcd" stops the members only if its tools can restore a snapshot',
   t.same(paste(ETCD, NEW_ETCDCTL), refused, 'without etcdutl')
   t.same(paste(ETCD, ETCDUTL), refused, 'without etcdctl')
   t.same(paste(NEW_ETCDCTL, ETCDUTL), refused, 'without etcd')
+})
+
+t.test('"Move etcd" deletes the old prefix only if the new etcd has its whole log', async (t) => {
+  const steps = stepsUnder('docs/operations/etcd.md', 'Move etcd').slice(2, 4)
+  const etcdctl = 'etcdctl() { case $1 in get) echo $ETCDCTL_ENDPOINTS;; del) echo deleted;; esac; }'
+  const paste = (ends: string) => {
+    const script = [SHELL, etcdctl, ends, ...steps.map(({ text }) => text)].join('\n')
+    return spawnSync('bash', ['-c', script], { encoding: 'utf8' }).stdout
+  }
+  t.equal(paste('ETCD=28 NEW=28'), 'the logs match\ndeleted\n')
+  for (const ends of ['ETCD=28 NEW=27', 'ETCD= NEW=', 'ETCD=28 NEW=27 same=yes'])
+    t.equal(paste(ends), 'the logs differ: do not continue\n', ends)
 })
