@@ -7,4 +7,9 @@ if [ ! -e "$leasehold_home/runtime/node" ]; then
   echo "leasehold: cannot find $leasehold_home/runtime/node: unpack the whole archive, and link to its bin/leasehold" >&2
   exit 127
 fi
-exec "$leasehold_home/runtime/node" --max-semi-space-size=64 --v8-pool-size=1 "$leasehold_home/dist/cli/main.js" "$@"
+# A flag on the command line would override the user's.
+leasehold_flags=()
+for leasehold_flag in --max-semi-space-size=64 --v8-pool-size=1; do
+  [[ ${NODE_OPTIONS//_/-} == *"${leasehold_flag%=*}"* ]] || leasehold_flags+=("$leasehold_flag")
+done
+exec "$leasehold_home/runtime/node" "${leasehold_flags[@]}" "$leasehold_home/dist/cli/main.js" "$@"

@@ -57,13 +57,16 @@ t.test("the launcher execs its archive's Node.js, through links and without a PA
   cpSync(join(ROOT, 'packaging/release/launcher.sh'), join(home, 'bin/leasehold'))
   symlinkSync('with space/bin/leasehold', join(folder, 'first'))
   symlinkSync(join(folder, 'first'), join(folder, 'second'))
-  const launch = () => spawnSync(join(folder, 'second'), ['a b', ''], { env: { PATH: folder }, encoding: 'utf8' })
+  const launch = (env = {}) =>
+    spawnSync(join(folder, 'second'), ['a b', ''], { env: { PATH: folder, ...env }, encoding: 'utf8' })
   t.match(launch(), { status: 127, stderr: /unpack the whole archive/ })
 
   mkdirSync(join(home, 'runtime'))
   writeFileSync(join(home, 'runtime/node'), '#!/bin/sh\nprintf "%s\\n" $$ "$@"', { mode: 0o755 })
   const { pid, stdout } = launch()
   t.equal(stdout, `${[pid, ...NODE_FLAGS, join(home, 'dist/cli/main.js'), 'a b', ''].join('\n')}\n`)
+  for (const NODE_OPTIONS of ['--max-semi-space-size=8', '--no-warnings --max_semi_space_size=8'])
+    t.same(launch({ NODE_OPTIONS }).stdout.match(/^--.*/gm), ['--v8-pool-size=1'], NODE_OPTIONS)
 })
 
 t.test('only the public packages can be published', async (t) => {
