@@ -1,6 +1,7 @@
 /**
  * The fencing condition in SQL. Invariant: whichever database runs it, and whatever the column's type, it compares the
- * stored token as a number or raises an error. It never matches a row because the database misread it.
+ * stored token as a number or raises an error. It never matches a row because the database misread it. The column
+ * must store tokens exactly, which a single-precision float does not.
  */
 
 /** The database that a statement is written for. `'mysql'` includes MariaDB. */

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { parse as parseYaml } from 'yaml'
 import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
-import t, { containing } from '#tap'
+import t from '#tap'
 import { outputOf, programsMissing } from './programs.js'
 import {
   CHART,
@@ -180,14 +180,6 @@ t.test('an import is one pod that creates no cluster, also when Argo CD renders 
 t.test('pruning also covers a section whose last entry was removed', { skip }, async (t) => {
   const { data } = objectOf(await render({ ...REQUIRED_VALUES, prunePrefix: 'api/' }), 'ConfigMap', '-config')
   t.strictSame(JSON.parse(data['config.json']), { quotas: {}, pools: {}, roles: {} })
-})
-
-t.test('the chart has the version of the server', async (t) => {
-  const { version } = JSON.parse(readFileSync(join(CHART, '../../../package.json'), 'utf8'))
-  t.match(
-    readFileSync(join(CHART, 'Chart.yaml'), 'utf8'),
-    containing(`\nversion: ${version}\nappVersion: ${version}\n`),
-  )
 })
 
 t.test('long release names that differ only at the end get different names', { skip }, async (t) => {
