@@ -1,8 +1,9 @@
-/** Parses rates such as `100/m`, and the durations in them, as the CLI and the libraries accept them. */
+/** Parses and formats rates such as `100/m`, and the durations in them, as the CLI and the libraries accept them. */
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkInteger, checkMs } from '../validate/checks.js'
 import { durationMs } from '../validate/duration.js'
+import type { Allowance } from './allowance.js'
 import type { Bandwidth } from './spec.js'
 
 const UNITLESS = /^[0-9]+(\.[0-9]+)?$/
@@ -38,6 +39,27 @@ export function parseRateTime(text: string): number {
     const hint = /^(w|week|mo|month)$/.test(text) ? '; for a calendar week or month, use an allowance' : ''
     throw invalidArgument(`TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"${hint}`)
   }
+}
+
+/** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
+export function rateText({ tokens, perMs, burst }: Bandwidth): string {
+  return `${tokens}/${periodText(perMs)}${burst === tokens ? '' : `:${burst}`}`
+}
+
+export const allowanceText = ({ tokens, per }: Allowance): string => `${tokens}/${per}`
+
+/** Formats a period in the largest unit that divides it: `s`, `10s`, `1h`. */
+export function periodText(perMs: number): string {
+  const units = [
+    ['d', 86_400_000],
+    ['h', 3_600_000],
+    ['m', 60_000],
+    ['s', 1_000],
+  ] as const
+  for (const [unit, ms] of units) if (perMs % ms === 0) return perMs === ms ? unit : `${perMs / ms}${unit}`
+  // A duration has at most nine digits before the point.
+  if (perMs >= 1e9) return `${perMs / 1_000}s`
+  return perMs === 1 ? 'ms' : `${perMs}ms`
 }
 
 /** Whether the text is a number without a unit of time, which is read as milliseconds. Zero needs no unit. */
