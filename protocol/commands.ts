@@ -40,6 +40,7 @@ export type AccessCommand = Message<'accessChange'>
 export type DrawRequest = Omit<Message<'draw'>, 'op'>
 export type KeyChange = Omit<Message<'keyChange'>, 'op'>
 export type KeyGrant = Omit<Message<'keyGrant'>, 'op'>
+export type KeySubscribe = Omit<Message<'keySubscribe'>, 'op'>
 export type UsageQuery = Omit<Message<'quotaUsage'>, 'op'>
 export type AssignmentsQuery = Omit<Message<'keyAssignments'>, 'op'>
 export type ListQuery = Omit<Message<'list'>, 'op'>

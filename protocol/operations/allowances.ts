@@ -7,7 +7,7 @@ import { ANCHOR_MAX, checkPeriod, PERIODS, type Period } from '../quota/allowanc
 import { KEY_USAGE } from '../quota/key-usage.js'
 import { readUsageItem, type UsageItem, type WindowUsage, writeUsageItem } from '../quota/usage.js'
 import { checkString } from '../validate/checks.js'
-import { CHANGED, LIMIT, NEXT } from './common.js'
+import { CHANGED, LIMIT, NEXT, REPLAYED } from './common.js'
 import {
   choice,
   type Field,
@@ -61,6 +61,16 @@ export const USAGE_OUTCOME = reply({
   usage: value<readonly WindowUsage[]>(),
 })
 export type UsageOutcome = ReplyOf<typeof USAGE_OUTCOME>
+
+/** The month that a subscription started. A replay describes the key's plan, anchor and month as they are now. */
+export const SUBSCRIBED = reply({
+  plan: nullable(NAME),
+  anchor: value<number>(),
+  startMs: natural('Unix time at which the month starts'),
+  endMs: natural('Unix time at which the next month starts'),
+  replayed: REPLAYED,
+})
+export type Subscribed = ReplyOf<typeof SUBSCRIBED>
 
 /** Two digests of a request's ID and parameters. `id` is 0 if the request has no ID. */
 const FINGERPRINT = { id: natural('53 bits'), check: natural('30 more bits') }
@@ -164,6 +174,19 @@ export const ALLOWANCE_OPS = {
       plan: NAMED_PLAN,
     },
     reply: ADJUSTED,
+    workClass: 'acquire',
+    permissions: ['quota:set'],
+    servedBy: 'quotas',
+    paged: false,
+  }),
+  /**
+   * Ends a key's month now, and starts one under `plan`, anchored on today. Null is the quota's own limits. `request` is
+   * `subscribe:` and the idempotency key, or else random. It requires SUBSCRIPTION_REVISION.
+   */
+  keySubscribe: query({
+    number: 51,
+    fields: { quota: NAME, key: KEY, plan: nullable(NAME), request: ADJUSTMENT_ID },
+    reply: SUBSCRIBED,
     workClass: 'acquire',
     permissions: ['quota:set'],
     servedBy: 'quotas',

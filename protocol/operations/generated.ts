@@ -52,6 +52,7 @@ export const OP = {
   keepRecord: 48,
   usageReverse: 49,
   keyAssignments: 50,
+  keySubscribe: 51,
 } as const
 
 /** Operations that only members append to the log. */
@@ -150,6 +151,7 @@ export const WORK_CLASSES = {
   [OP.keepRecord]: 2,
   [OP.usageReverse]: 4,
   [OP.keyAssignments]: 6,
+  [OP.keySubscribe]: 4,
 } as const
 
 // biome-ignore format: one line for each function
@@ -398,6 +400,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.principal, o.takenAtMs],
     toObject: (v) => ({ op: v[0], principal: v[1], takenAtMs: v[2] }),
   },
+  'op quota key plan request': {
+    toArray: (o) => [o.op, o.quota, o.key, o.plan, o.request],
+    toObject: (v) => ({ op: v[0], quota: v[1], key: v[2], plan: v[3], request: v[4] }),
+  },
   'op quota key tokens per request': {
     toArray: (o) => [o.op, o.quota, o.key, o.tokens, o.per, o.request],
     toObject: (v) => ({ op: v[0], quota: v[1], key: v[2], tokens: v[3], per: v[4], request: v[5] }),
@@ -433,6 +439,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'outcome replayed taken atMs estimate item usage': {
     toArray: (o) => [o.outcome, o.replayed, o.taken, o.atMs, o.estimate, o.item, o.usage],
     toObject: (v) => ({ outcome: v[0], replayed: v[1], taken: v[2], atMs: v[3], estimate: v[4], item: v[5], usage: v[6] }),
+  },
+  'plan anchor startMs endMs replayed': {
+    toArray: (o) => [o.plan, o.anchor, o.startMs, o.endMs, o.replayed],
+    toObject: (v) => ({ plan: v[0], anchor: v[1], startMs: v[2], endMs: v[3], replayed: v[4] }),
   },
   'plan used reserved cleared clearedReserved': {
     toArray: (o) => [o.plan, o.used, o.reserved, o.cleared, o.clearedReserved],

@@ -21,6 +21,10 @@ export interface UsageDetail extends PlanUsage {
 export const billableTokens = ({ used, reserved, cleared, clearedReserved }: UsageAmounts): number =>
   used - reserved + cleared - clearedReserved
 
+export function withBillable<Amounts extends UsageAmounts>(amounts: Amounts): Amounts & { readonly billable: number } {
+  return { ...amounts, billable: billableTokens(amounts) }
+}
+
 /** One entry for each plan, and at least one. Only the last has the window's grant, so that every sum is true. */
 export function usageDetails({ used, granted, plan, plans = [] }: UsageReportRow): UsageDetail[] {
   const parts = plans.length > 0 ? plans : [{ plan, used, reserved: 0, cleared: 0, clearedReserved: 0 }]

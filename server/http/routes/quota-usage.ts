@@ -9,6 +9,7 @@ import {
   OP,
   parseInstant,
   type UsageQuery,
+  withBillable,
 } from '@leasehold/protocol'
 import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
@@ -74,6 +75,7 @@ function usageQuery(name: string, given: Body<'KeyUsageQuery'>): UsageQuery {
   return { ...query, endedSinceMs }
 }
 
-export function usageBody({ key, per, startMs, endMs, ...amounts }: KeyUsage): Body<'KeyUsage'> {
-  return { key, per, start: new Date(startMs).toISOString(), end: new Date(endMs).toISOString(), ...amounts }
+export function usageBody({ key, per, startMs, endMs, plans, ...amounts }: KeyUsage): Body<'KeyUsage'> {
+  const window = { key, per, start: new Date(startMs).toISOString(), end: new Date(endMs).toISOString() }
+  return { ...window, ...withBillable(amounts), plans: plans.map(withBillable) }
 }

@@ -215,11 +215,21 @@ const Anchor = Type.Integer({
 })
 export const KeyAnchorBody = Exact({ anchor: Anchor })
 export const KeyAnchor = Type.Object({ key: KeyName, anchor: Nullable(Anchor), replayed: Replayed })
+export const SubscribeBody = Exact({
+  plan: Nullable(Type.String({ description: "The plan of the new month. Null is the quota's own limits" })),
+})
+export const Subscribed = Type.Object({
+  key: KeyName,
+  plan: OwnPlan,
+  anchor: Anchor,
+  ...responseProperties(omit(OPERATIONS.keySubscribe.reply.fields, 'plan', 'anchor')),
+})
 const amounts = {
   used: Count('Tokens that count toward the allowance'),
   reserved: Count('The part of used that was taken as an estimate, and has not been settled'),
   cleared: Count('Tokens that resets have moved out of used'),
   clearedReserved: Count('The part of cleared that was taken as an estimate, and has not been settled'),
+  billable: Type.Optional(Count('Tokens to bill: used and cleared, without the estimates that have not been settled')),
 }
 export const KeyUsage = Type.Object({
   key: KeyName,
