@@ -3,6 +3,7 @@ export type {
   Allowance,
   Bandwidth,
   ChainedEvent,
+  ChangedSettings,
   KeyAssignment,
   KeyUsage,
   LimitState,
@@ -13,6 +14,7 @@ export type {
   QuotaChange,
   QuotaPlan,
   QuotaSpec,
+  SettingChange,
   SuspensionReason,
   UsageAmounts,
 } from '@leasehold/protocol'

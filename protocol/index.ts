@@ -20,6 +20,7 @@ export * from './history/cluster-events.js'
 export type {
   AccessEvent,
   ChainedEvent,
+  ChangedSettings,
   EventCause,
   EventType,
   HistoryEvent,
@@ -36,6 +37,7 @@ export {
   parseEventTypes,
   revisionOfEvent,
 } from './history/events.js'
+export * from './history/settings.js'
 export * from './history/times.js'
 export * from './history/verify-chain.js'
 export * from './operations/allowances.js'

@@ -13,7 +13,7 @@ import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue, ProtocolError } from '../protocol-error.js'
 import { checkBoolean, checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
 import { REVISION, USAGE_RECORD_REVISION } from '../wire/revision.js'
-import { changeFields, changeFromFields } from './changes.js'
+import { detailFields, detailsFromFields, hasDetails } from './changes.js'
 import { type ChainedEvent, EVENT_CAUSES, EVENT_TYPES, type HistoryEvent } from './events.js'
 
 const EVENT_VERSION = 1
@@ -92,11 +92,11 @@ export function sharedEventBytes(event: HistoryEvent): Uint8Array {
 
 /**
  * An event as a session of this revision receives it in history replies and watch pushes: its canonical fields, its two
- * hashes, and any `change`. Older clients reject an event with further fields.
+ * hashes, and any details. Older clients reject an event with further fields.
  */
 export function chainedFields(event: ChainedEvent, revision = REVISION): readonly unknown[] {
   const fields = [...eventFields(event), event.previousHash, event.hash]
-  if (event.change !== undefined && revision >= USAGE_RECORD_REVISION) fields.push(...changeFields(event.change))
+  if (hasDetails(event) && revision >= USAGE_RECORD_REVISION) fields.push(...detailFields(event))
   return fields
 }
 
@@ -106,8 +106,7 @@ export function chainedFromFields(fields: readonly unknown[]): ChainedEvent {
   if (typeof previousHash !== 'string' || typeof hash !== 'string')
     throw invalidArgument('event hashes must be strings')
   const event = { ...eventFromFields(fields.slice(0, EVENT_FIELDS)), previousHash, hash }
-  const change = rest.length === 0 ? undefined : changeFromFields(rest)
-  return change === undefined ? event : { ...event, change }
+  return rest.length === 0 ? event : { ...event, ...detailsFromFields(rest) }
 }
 
 function checkOneOf<T extends string>(known: Record<T, true>, value: unknown, field: string): T {

@@ -1,21 +1,47 @@
 /**
- * The encoding of an event's `change`, for storage and for sessions. It is flat, because frames limit their depth.
+ * The encoding of an event's details, for storage and for sessions. It is flat, because frames limit their depth.
  *
  *   reset, grant   [kind, n × (period, tokens)]
  *   plan, anchor   [kind, from, to]
  *   erased, kept   [kind, usage, plans, anchors]
+ *   settings       ['settings', omitted, n × (setting, from, to)]
  */
+import type { SettingChange } from '../setting-changes.js'
 import { checkInteger, checkNatural, checkText } from '../validate/checks.js'
-import type { QuotaChange } from './events.js'
+import type { HistoryEvent, QuotaChange } from './events.js'
 
-export function changeFields(change: QuotaChange): readonly unknown[] {
+/** The fields that the hash does not cover. An event has at most one of them. */
+export type EventDetails = Pick<HistoryEvent, 'change' | 'settings'>
+
+export const hasDetails = ({ change, settings }: EventDetails): boolean =>
+  change !== undefined || settings !== undefined
+
+/** The event must have details. */
+export function detailFields({ change, settings }: EventDetails): readonly unknown[] {
+  if (settings === undefined) return changeFields(change!)
+  return ['settings', settings.omitted, ...settings.changes.flatMap(({ setting, from, to }) => [setting, from, to])]
+}
+
+/** Ignores a kind that a later version added. Throws ProtocolError if the fields are malformed. */
+export function detailsFromFields(fields: readonly unknown[]): EventDetails {
+  if (fields[0] !== 'settings') {
+    const change = changeFromFields(fields)
+    return change === undefined ? {} : { change }
+  }
+  const valueAt = (at: number) => (fields[at] === null ? null : checkText(fields[at], 'the value of a setting'))
+  const changes: SettingChange[] = []
+  for (let at = 2; at < fields.length; at += 3)
+    changes.push({ setting: checkText(fields[at], 'setting'), from: valueAt(at + 1), to: valueAt(at + 2) })
+  return { settings: { changes, omitted: checkNatural(fields[1], 'settings.omitted') } }
+}
+
+function changeFields(change: QuotaChange): readonly unknown[] {
   if ('tokens' in change) return [change.kind, ...Object.entries(change.tokens).flat()]
   if ('from' in change) return [change.kind, change.from, change.to]
   return [change.kind, change.usage, change.plans, change.anchors]
 }
 
-/** Returns undefined for a kind that a later version added. Throws ProtocolError if the fields are malformed. */
-export function changeFromFields([kind, ...values]: readonly unknown[]): QuotaChange | undefined {
+function changeFromFields([kind, ...values]: readonly unknown[]): QuotaChange | undefined {
   const fromAndTo = <T>(check: (value: unknown, field: string) => T) => ({
     from: values[0] === null ? null : check(values[0], 'change.from'),
     to: values[1] === null ? null : check(values[1], 'change.to'),

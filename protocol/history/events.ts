@@ -6,6 +6,7 @@ import type { ClusterMs, FencingToken, HistorySeq, Term, WallMs } from '../brand
 import type { LossReason } from '../errors.js'
 import { invalidValue } from '../protocol-error.js'
 import type { Period } from '../quota/allowance.js'
+import type { SettingChange } from '../setting-changes.js'
 import { CONTROLS_REVISION, FIRST_REVISION } from '../wire/revision.js'
 
 /** Events about a pool, its workers and its assigned shards. */
@@ -98,6 +99,14 @@ export type QuotaChange =
   /** The number of keys that had usage, an assigned plan, and an anchor. */
   | { readonly kind: 'erased' | 'kept'; readonly usage: number; readonly plans: number; readonly anchors: number }
 
+/** What a `quotaSet` or `poolSet` event changed in the spec. A creation lists the settings that are not defaults. */
+export interface ChangedSettings {
+  /** At most 20, with at most 1,024 bytes of text in all. */
+  readonly changes: readonly SettingChange[]
+  /** The number of further changes, which were not recorded. */
+  readonly omitted: number
+}
+
 /** One entry of the cluster's history. */
 export interface HistoryEvent {
   /** Position in the history, starting at 1. */
@@ -125,6 +134,8 @@ export interface HistoryEvent {
   readonly vacant: boolean
   /** Details of a quota event. The hash does not cover them, so they cannot be verified. */
   readonly change?: QuotaChange
+  /** Only for readers with `quota:read` or `pool:read` on the name. The hash does not cover it either. */
+  readonly settings?: ChangedSettings
 }
 
 /** A history event with its hash and its predecessor's, both SHA-256 in lower-case hex. */

@@ -11,6 +11,7 @@ import {
   type HistorySeq,
   historySeq,
   ProtocolError,
+  redactSettings,
   type WatchQuery,
 } from '@leasehold/protocol'
 import { type AuthContext, type EventSupport, isSupported, WATCH_VERBS } from '../intake/index.js'
@@ -248,7 +249,7 @@ export class Watch {
     const { auth } = this.#sink
     const shown = auth.may('history:read', '') ? events : events.filter((event) => auth.mayWatchEvent(event))
     try {
-      if (shown.length > 0) this.#sink.events(shown)
+      if (shown.length > 0) this.#sink.events(shown.map((event) => redactSettings(event, auth)))
     } catch (error) {
       this.#feed.telemetry.log('error', 'watch.failed', { error })
       this.close()

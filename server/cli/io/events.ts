@@ -1,5 +1,12 @@
 /** Formats history events as text. */
-import { type EventBody, type EventType, isOfKeptGrant, type QuotaChange } from '@leasehold/protocol'
+import {
+  type ChangedSettings,
+  type EventBody,
+  type EventType,
+  isOfKeptGrant,
+  type QuotaChange,
+  settingChangeText,
+} from '@leasehold/protocol'
 import type { Body } from '../api/bodies.js'
 import { counted, keyText, printable } from './output.js'
 
@@ -17,21 +24,29 @@ const VERSIONED: ReadonlySet<EventType> = new Set([
 export function eventCells(event: EventBody): string[] {
   if (event.cause === 'quota' || event.cause === 'pool' || event.cause === 'access') {
     const token = `${VERSIONED.has(event.type) ? 'v' : ''}${event.token}`
-    const why = event.reason ?? `by ${event.principal}${event.change ? `: ${describeChange(event.change)}` : ''}`
+    const details = event.change ? describeChange(event.change) : event.settings && describeSettings(event.settings)
+    const why = event.reason ?? `by ${event.principal}${details ? `: ${details}` : ''}`
     return [event.at, event.type, event.name, keyText(event.holder || '-'), token, why]
   }
   const why = event.type === 'revoked' ? `by ${event.principal}` : whyOf(event)
   return [event.at, event.type, event.name, event.holder, String(event.token), why]
 }
 
-/** Like `eventCells`, with the principal in its own cell, because holder names are not authenticated. */
+/**
+ * Like `eventCells`, with the principal in its own cell, because holder names are not authenticated. Changed settings
+ * follow it, so that a long list does not widen a column.
+ */
 export function cellsWithPrincipal(event: EventBody): string[] {
   const why = event.change ? describeChange(event.change) : whyOf(event)
-  return [...eventCells(event).slice(0, -1), why, event.principal]
+  const settings = event.settings ? [describeSettings(event.settings)] : []
+  return [...eventCells(event).slice(0, -1), why, event.principal, ...settings]
 }
 
 const whyOf = (event: EventBody): string =>
   isOfKeptGrant(event) ? 'kept-after-release' : (event.reason ?? event.cause)
+
+const describeSettings = ({ changes, omitted }: ChangedSettings): string =>
+  changes.map(settingChangeText).join(', ') + (omitted > 0 ? `, and ${counted(omitted, 'more change')}` : '')
 
 function describeChange(change: QuotaChange): string {
   switch (change.kind) {

@@ -204,6 +204,25 @@ const Change = Type.Object(
   },
 )
 
+const Settings = Type.Object(
+  {
+    changes: Type.Array(
+      Type.Object({
+        setting: Type.String({
+          description: 'A field of the spec, or rate, allowance, plans.PLAN.rate, plans.PLAN.allowance or keys.KEY',
+        }),
+        from: Nullable(Type.String({ description: 'The old value; null if there was none' })),
+        to: Nullable(Type.String({ description: 'The new value; null if it was removed' })),
+      }),
+    ),
+    omitted: Count('Further changes, which were not recorded'),
+  },
+  {
+    description:
+      'From format 7 on: what a quotaSet or poolSet changed in the spec. It needs quota:read or pool:read on the name. The hash does not cover it',
+  },
+)
+
 export const HistoryEvent = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
   cursor: Type.String({ description: 'Pass as `after` to continue after this event' }),
@@ -229,6 +248,7 @@ export const HistoryEvent = Type.Object({
   renewals: Count('How often the grant had been renewed'),
   vacant: Type.Boolean({ description: 'True if the lease is neither held nor offered after this change' }),
   change: Type.Optional(Type.Unsafe<QuotaChange>(Change)),
+  settings: Type.Optional(Settings),
   previousHash: Type.String({ description: 'Hash of the previous event' }),
   hash: Type.String({ description: "Hex SHA-256 over previousHash and the event's canonical bytes" }),
 })

@@ -9,17 +9,18 @@
  *   block     u8 version, u8 readable from, u64 first, u64 last, u64 first ms, u64 last ms, u32 segments,
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  *
- * The hash chain does not cover the changes, and a page travels between members without its row's checksum, so they have
- * their own. A segment without any is written in version 2.
+ * A change is an event's `change` or `settings`. The hash chain does not cover them, and a page travels between members
+ * without its row's checksum, so they have their own. A segment without any is written in version 2.
  */
 
 import {
   type ChainedEvent,
-  changeFields,
-  changeFromFields,
+  detailFields,
+  detailsFromFields,
   eventBytes,
   eventFromFields,
   type HistoryEvent,
+  hasDetails,
   pack,
   unpack,
 } from '@leasehold/protocol'
@@ -103,15 +104,15 @@ export function writeSegment(
   events: readonly HistoryEvent[],
 ): void {
   let changes = 0
-  for (const { change } of events) if (change !== undefined) changes += 1
+  for (const event of events) if (hasDetails(event)) changes += 1
   writeSegmentHead(writer, head, changes === 0 ? VERSION : WITH_CHANGES)
   writer.bytes(body)
   if (changes === 0) return
   const from = writer.length
   writer.u32(changes)
-  for (const [index, { change }] of events.entries()) {
-    if (change === undefined) continue
-    const bytes = pack(changeFields(change))
+  for (const [index, event] of events.entries()) {
+    if (!hasDetails(event)) continue
+    const bytes = pack(detailFields(event))
     writer.u32(index)
     writer.u32(bytes.length)
     writer.bytes(bytes)
@@ -120,8 +121,8 @@ export function writeSegment(
 }
 
 /** The bytes that an event's change adds to a segment. */
-export const changeBytes = ({ change }: HistoryEvent): number =>
-  change === undefined ? 0 : 8 + pack(changeFields(change)).length
+export const changeBytes = (event: HistoryEvent): number =>
+  hasDetails(event) ? 8 + pack(detailFields(event)).length : 0
 
 export function writeSegmentHead(writer: Writer, head: SegmentHead, version = VERSION): void {
   writeVersion(writer, version)
@@ -184,8 +185,7 @@ function readChanges(reader: Reader, payload: Uint8Array, events: readonly Chain
   for (let left = reader.u32(); left > 0; left -= 1) {
     const event = events[reader.u32()]
     if (event === undefined) throw new CorruptionError('A history segment has a change without an event.')
-    const change = decode(reader.bytes(reader.u32()), changeFromFields)
-    if (change !== undefined) Object.assign(event, { change })
+    Object.assign(event, decode(reader.bytes(reader.u32()), detailsFromFields))
   }
   const checksum = crc32c(payload, from, payload.length - reader.left) >>> 0
   if (reader.u32() !== checksum) throw new CorruptionError('The changes of a history segment are damaged.')
