@@ -18,7 +18,7 @@ import type { Pool } from './pool/pool.js'
 import { PoolApi } from './pool/pool-api.js'
 import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './pool/types.js'
 import { AbandonedTakes } from './quota/abandoned-takes.js'
-import { grantTokens, listAssignments, listUsage, setKeyAnchor } from './quota/allowance-requests.js'
+import { grantTokens, listAssignments, listUsage, setKeyAnchor, subscribe } from './quota/allowance-requests.js'
 import type { Quota } from './quota/quota.js'
 import { QuotaApi } from './quota/quota-api.js'
 import type {
@@ -26,22 +26,24 @@ import type {
   AdmitOptions,
   AssignmentListOptions,
   AssignmentPage,
+  BillableKeyState,
+  BillableUsagePage,
   CheckOptions,
   DeleteQuotaOptions,
   GrantOptions,
   GrantResult,
   KeyInfo,
-  KeyState,
   QuotaInfo,
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
   QuotaSpecInput,
   ResetOptions,
+  SubscribeOptions,
+  Subscription,
   TopKeys,
   TopKeysOptions,
   UsageListOptions,
-  UsagePage,
   WaitingAdmitOptions,
 } from './quota/types.js'
 import { parseCallOptions, WAIT_OPTIONS } from './rpc/call-options.js'
@@ -314,7 +316,7 @@ export class Client extends LeaseClient {
   }
 
   /** Reads a key's limits and usage in a per-key quota, and takes nothing. Every member returns the leader's view. */
-  async getKey(name: string, key: string, options: AdmitOptions = {}): Promise<KeyState> {
+  async getKey(name: string, key: string, options: AdmitOptions = {}): Promise<BillableKeyState> {
     return this.#quotas.getKey(name, key, options)
   }
 
@@ -349,6 +351,22 @@ export class Client extends LeaseClient {
   }
 
   /**
+   * Ends a key's current month now, and starts one under `plan`, anchored on today. The month that ended stays in the
+   * usage report under its own plan.
+   *
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `LIMIT_REACHED` if there is no room to store the change, or
+   * `UPGRADE_PENDING` if a member runs 0.5.0 or older.
+   * @example
+   * ```ts
+   * await client.subscribe('api', 'customer-42', { plan: 'pro', idempotencyKey: 'payment-981' })
+   * ```
+   */
+  async subscribe(name: string, key: string, options: SubscribeOptions): Promise<Subscription> {
+    // A call that fails may still have been executed.
+    return subscribe(this.#core, name, key, options).finally(() => this.#quotas.wake(name, key))
+  }
+
+  /**
    * Adds tokens to a key's allowances until their current windows end. A negative number takes granted tokens back.
    *
    * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `INVALID_ARGUMENT` if the quota has no such allowance.
@@ -365,8 +383,7 @@ export class Client extends LeaseClient {
 
   /**
    * Lists one page of the usage that a quota's allowances have counted, ordered by key. All pages of a listing show the
-   * same windows, even if one ends meanwhile. For each of a row's `plans`, the tokens to bill are
-   * `used - reserved + cleared - clearedReserved`.
+   * same windows, even if one ends meanwhile. Each row, and each of its `plans`, has the `billable` tokens.
    *
    * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `INVALID_ARGUMENT` for a shared quota that has no records of keys,
    * or `UPGRADE_PENDING` for `endedSince` or `key` if the member runs 0.4.0 or older.
@@ -375,7 +392,7 @@ export class Client extends LeaseClient {
    * const { usage, next } = await client.listUsage('api', { endedSince: new Date('2031-02-01'), per: 'month' })
    * ```
    */
-  async listUsage(name: string, options: UsageListOptions = {}): Promise<UsagePage> {
+  async listUsage(name: string, options: UsageListOptions = {}): Promise<BillableUsagePage> {
     return listUsage(this.#core, name, options)
   }
 

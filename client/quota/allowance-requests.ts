@@ -1,4 +1,4 @@
-/** The requests that only allowances have: grants, anchors, and the reports of usage and assignments. */
+/** The requests that only allowances have: grants, subscriptions, anchors, and the reports of usage and assignments. */
 
 import { isDate } from 'node:util/types'
 import {
@@ -9,25 +9,31 @@ import {
   checkQuotaKey,
   checkVisible,
   invalidValue,
+  type KeyUsage,
   LIMITS,
+  withBillable,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { ignore } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
-import type { KnownOptions } from '../util/unknown-options.js'
-import { ALLOWANCES, type MemberDeps, sendIfSupported, usageRecordFeature } from './allowance-support.js'
+import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
+import { ALLOWANCES, type MemberDeps, SUBSCRIPTIONS, sendIfSupported, usageRecordFeature } from './allowance-support.js'
 import { keyInfoOf, newAdjustmentId } from './key-adjustments.js'
 import type {
   AssignmentListOptions,
   AssignmentPage,
+  BillableUsage,
+  BillableUsagePage,
   GrantOptions,
   GrantResult,
+  SubscribeOptions,
+  Subscription,
   UsageListOptions,
-  UsagePage,
 } from './types.js'
 
 const GRANT_OPTIONS: KnownOptions<GrantOptions> = { ...WAIT_OPTIONS, per: true, plan: true, idempotencyKey: true }
+const SUBSCRIBE_OPTIONS: KnownOptions<SubscribeOptions> = { ...WAIT_OPTIONS, plan: true, idempotencyKey: true }
 const USAGE_OPTIONS: KnownOptions<UsageListOptions> = {
   ...WAIT_OPTIONS,
   window: true,
@@ -55,10 +61,7 @@ export function grantTokens(
     key: checkQuotaKey(key),
     tokens: operation.fields.tokens.check(tokens, 'tokens'),
     per: operation.fields.per.check(per, 'per'),
-    request:
-      idempotencyKey === undefined
-        ? newAdjustmentId(deps)
-        : `grant:${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`,
+    request: requestId(deps, 'grant', idempotencyKey),
     ...(plan !== undefined && { plan: checkName(plan, 'plan') }),
   }))
   return sendIfSupported(deps, callOptions, ALLOWANCES, {
@@ -66,6 +69,33 @@ export function grantTokens(
     args,
     ok: (reply) => ({ ...keyInfoOf(reply), replayed: reply.replayed }),
   })
+}
+
+export function subscribe(
+  deps: MemberDeps,
+  name: string,
+  key: string,
+  options: SubscribeOptions,
+): Promise<Subscription> {
+  if (options?.plan === undefined)
+    throw invalidArgument(
+      "subscribe needs a plan, such as { plan: 'pro' }, or { plan: null } for the quota's own limits",
+    )
+  rejectUnknownOptions('subscribe', options, SUBSCRIBE_OPTIONS)
+  const callOptions = parseCallOptions(deps, 'subscribe', options, SUBSCRIBE_OPTIONS)
+  const operation = ALLOWANCE_OPS.keySubscribe
+  const args = checked(() => ({
+    quota: checkName(name, 'name'),
+    key: checkQuotaKey(key),
+    plan: operation.fields.plan.check(options.plan, 'plan'),
+    request: requestId(deps, 'subscribe', options.idempotencyKey),
+  }))
+  return sendIfSupported(deps, callOptions, SUBSCRIPTIONS, { operation, args, ok: (reply) => reply })
+}
+
+function requestId(deps: MemberDeps, kind: 'grant' | 'subscribe', idempotencyKey: string | undefined): string {
+  if (idempotencyKey === undefined) return newAdjustmentId(deps)
+  return `${kind}:${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`
 }
 
 export function setKeyAnchor(
@@ -86,7 +116,7 @@ export function setKeyAnchor(
 }
 
 /** A member scans a bounded number of keys per request, and may find no usage among them. Such pages are skipped. */
-export async function listUsage(deps: MemberDeps, name: string, options: UsageListOptions): Promise<UsagePage> {
+export async function listUsage(deps: MemberDeps, name: string, options: UsageListOptions): Promise<BillableUsagePage> {
   const callOptions = parseCallOptions(deps, 'listUsage', options, USAGE_OPTIONS)
   const { window = 'current', endedSince, per = null, key, after = null, limit = LIMITS.pageDefault } = options
   if (endedSince !== undefined && options.window !== undefined)
@@ -112,12 +142,17 @@ export async function listUsage(deps: MemberDeps, name: string, options: UsageLi
     const page = await sendIfSupported(deps, { ...callOptions, timeoutMs }, feature, {
       operation,
       args,
-      ok: (page) => page,
+      ok: ({ usage, next }) => ({ usage: usage.map(billableUsageOf), next }),
     })
     if (page.usage.length > 0 || page.next === null) return page
     args.after = page.next
   }
 }
+
+export const billableUsageOf = (row: KeyUsage): BillableUsage => ({
+  ...withBillable(row),
+  plans: row.plans.map(withBillable),
+})
 
 function unixMsOf(date: unknown, field: string): number {
   const ms = isDate(date) ? date.getTime() : date

@@ -6,6 +6,7 @@ import {
   hasAllowanceFields,
   type QueryOperation,
   type QuotaSpec,
+  SUBSCRIPTION_REVISION,
   USAGE_RECORD_REVISION,
   withAllowanceDefaults,
   withoutAllowanceDefaults,
@@ -28,6 +29,11 @@ export interface Feature {
 }
 
 export const ALLOWANCES: Feature = { name: 'allowances', revision: ALLOWANCES_REVISION, releases: '0.4.0 or later' }
+export const SUBSCRIPTIONS: Feature = {
+  name: 'subscribe()',
+  revision: SUBSCRIPTION_REVISION,
+  releases: '0.6.0 or later',
+}
 
 /** One of the options and methods that came with USAGE_RECORD_REVISION. */
 export const usageRecordFeature = (name: string): Feature => ({

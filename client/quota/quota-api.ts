@@ -21,6 +21,7 @@ import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, nullIf, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import { type KnownOptions, type OptionWarnings, warnOnce } from '../util/unknown-options.js'
+import { billableUsageOf } from './allowance-requests.js'
 import { featureOfSpec, sendIfSupported, specForMember, usageRecordFeature } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
 import { adjustKey, keyInfoOf } from './key-adjustments.js'
@@ -32,10 +33,10 @@ import { traceTake } from './take-events.js'
 import type {
   Admission,
   AdmitOptions,
+  BillableKeyState,
   CheckOptions,
   DeleteQuotaOptions,
   KeyInfo,
-  KeyState,
   QuotaInfo,
   QuotaItem,
   QuotaListOptions,
@@ -188,13 +189,13 @@ export class QuotaApi {
     return sendRequest(this.#deps, callOptions, { operation: QUOTA_OPS.quotaTop, args, ok: (top) => top })
   }
 
-  async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyState> {
+  async getKey(name: string, key: string, options: AdmitOptions): Promise<BillableKeyState> {
     const callOptions = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
     const items = [{ quota: name, key, plan: options.plan }]
     const admission = await sendTake(this.#deps, TAKE.peek, items, callOptions, WITH_USAGE)
     const { usage } = admission
     const blockedMs = admission.admitted ? 0 : (admission.blockedMs ?? 0)
-    return { ...keyInfoOf(admission), blockedMs, ...(usage && { usage }) }
+    return { ...keyInfoOf(admission), blockedMs, ...(usage && { usage: usage.map(billableUsageOf) }) }
   }
 
   resetKey(name: string, key: string, options: ResetOptions): Promise<KeyInfo> {

@@ -8,6 +8,7 @@ import type {
   KeyUsage,
   LimitState,
   Period,
+  PlanUsage,
   QuotaSpec,
   SuspensionReason,
   TakenHow,
@@ -181,6 +182,38 @@ export interface GrantResult extends KeyInfo {
   readonly replayed: boolean
 }
 
+/** Options of `subscribe()`. */
+export interface SubscribeOptions extends WaitOptions {
+  /** One of the quota's `plans`, or null for its own limits. */
+  readonly plan: string | null
+  /**
+   * Identifies the subscription, for example by a payment's ID: 1 to 255 visible ASCII characters. A repeat for the same
+   * key within 7 days changes nothing, whichever process sends it.
+   * @defaultValue each call is a new request
+   */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The result of `subscribe()`: the key's plan and current month. */
+export interface Subscription {
+  readonly plan: string | null
+  /** The day on which the key's months start. */
+  readonly anchor: number
+  /** The Unix time in milliseconds at which the month starts. It identifies the month's row of usage. */
+  readonly startMs: number
+  /** The Unix time in milliseconds at which the next month starts. */
+  readonly endMs: number
+  /** True if an earlier attempt or call made the subscription. */
+  readonly replayed: boolean
+}
+
+/** A row of usage, as `listUsage()` and `getKey()` return it. */
+export interface BillableUsage extends KeyUsage {
+  /** The tokens to bill: `used` and `cleared`, without the estimates that have not been settled. */
+  readonly billable: number
+  readonly plans: readonly (PlanUsage & { readonly billable: number })[]
+}
+
 /** Options of `listUsage()`. */
 export interface UsageListOptions extends WaitOptions {
   /**
@@ -217,6 +250,11 @@ export interface UsagePage {
   readonly next: string | null
 }
 
+/** A {@link UsagePage} whose rows have `billable`. */
+export interface BillableUsagePage extends UsagePage {
+  readonly usage: readonly BillableUsage[]
+}
+
 /** Options of `listAssignments()`. */
 export interface AssignmentListOptions extends WaitOptions {
   /** The `next` of the previous page. */
@@ -249,6 +287,11 @@ export interface KeyState extends KeyInfo {
    * the quota has no allowances, or the member runs 0.4.0 or older.
    */
   readonly usage?: readonly KeyUsage[]
+}
+
+/** A {@link KeyState} whose rows of usage have `billable`. */
+export interface BillableKeyState extends KeyState {
+  readonly usage?: readonly BillableUsage[]
 }
 
 /** Options of `check()`. */
