@@ -73,9 +73,12 @@ export interface HistoryPage {
 
 type Found = EventPage & Pick<HistoryPage, 'remaining'>
 
-/** A filtered page is searched in spans of this many events. */
+/**
+ * A filtered page is searched in spans of this many events. Any other page starts with a span of its own size, and
+ * doubles it while the events that the reader may not see, or does not understand, leave the page short.
+ */
 const SPAN_EVENTS = 4_096
-/** The spans that one page may search for a type, a principal or a holder. */
+/** The spans that one page may search for events that storage cannot select. */
 const SEARCHED_SPANS_MAX = 4
 
 /** Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED or NO_QUORUM. */
@@ -134,15 +137,19 @@ async function readForward(
   const gap = gapAt(replica, after + 1)
   if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.last)
   const start = gap?.last ?? after
-  const searching = needsSearch(query)
+  const stop = start + SEARCHED_SPANS_MAX * SPAN_EVENTS
+  let searching = needsSearch(query)
+  let span = searching ? SPAN_EVENTS : query.limit
   const events: ChainedEvent[] = []
   let next: number | null = start
   for (let more = true; more && next !== null && events.length < query.limit; ) {
-    const limit = searching ? SPAN_EVENTS : query.limit
-    const page: EventPage = await replica.readEvents(eventQuery(query, next, limit))
-    events.push(...page.events.filter((event) => event.seq < end && matches(event)))
+    const page: EventPage = await replica.readEvents(eventQuery(query, next, Math.min(span, stop - next)))
+    const found = page.events.filter((event) => event.seq < end && matches(event))
+    events.push(...found)
+    searching ||= found.length < page.events.length
+    span = Math.min(2 * span, SPAN_EVENTS)
     next = page.next !== null && page.next + 1 < end ? page.next : null
-    more = searching && next !== null && next - start < SEARCHED_SPANS_MAX * SPAN_EVENTS && !gapAt(replica, next + 1)
+    more = searching && next !== null && next < stop && !gapAt(replica, next + 1)
   }
   if (events.length > query.limit) next = events[query.limit - 1]!.seq
   if (next === null) return { events, next, remaining: 0 }
@@ -202,13 +209,15 @@ async function readBackward(
   if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.first)
   let end = gap?.first ?? before
   const floor = Math.max(first, (replica.history.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
-  const span = query.name !== null || query.prefix !== null || needsSearch(query) ? SPAN_EVENTS : limit
-  const stop = Math.max(floor, end - span * (needsSearch(query) ? SEARCHED_SPANS_MAX : 1))
+  const isByName = query.name !== null || query.prefix !== null
+  let span = isByName || needsSearch(query) ? SPAN_EVENTS : limit
+  const stop = Math.max(floor, end - SPAN_EVENTS * (isByName && !needsSearch(query) ? 1 : SEARCHED_SPANS_MAX))
   const events: ChainedEvent[] = []
   while (end > stop && events.length < limit) {
     const start = Math.max(stop, end - span)
     events.push(...(await readSpan(replica, query, start, end)).filter(matches).reverse())
     end = start
+    span = Math.min(2 * span, SPAN_EVENTS)
   }
   if (events.length > limit) end = events[limit - 1]!.seq
   if (end <= first) return { events, next: null, remaining: 0 }

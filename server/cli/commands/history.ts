@@ -135,11 +135,14 @@ export const history = command({
       await io.out(lines(await take(limit!, search(limit!))))
       return EXIT.ok
     }
-    const response = await pages.one(path, { ...query, limit: limit ?? 100 })
-    report(response.body)
-    await io.out(json ? jsonLine(response) : lines(merge(response.body, query.after)))
-    if (!json && response.body.next !== null)
-      io.err(`more: --after ${response.body.next}, or --all; the newest: --tail N\n`)
+    const first = { ...query, limit: limit ?? 100 }
+    if (json) {
+      await io.out(jsonLine(await pages.one(path, first)))
+      return EXIT.ok
+    }
+    const page = await fillPage(first.limit, pages.all(path, first), report)
+    await io.out(lines(merge(page, query.after)))
+    if (page.next !== null) io.err(`more: --after ${page.next}, or --all; the newest: --tail N\n`)
     return EXIT.ok
   },
 })
@@ -207,6 +210,22 @@ async function take(count: number, pages: AsyncIterable<readonly Change[]>): Pro
     if (found.length >= count) break
   }
   return found
+}
+
+/** Joins pages until there are `count` events, or no more. A member's page may be short or empty. */
+async function fillPage(
+  count: number,
+  pages: AsyncIterable<Body<'Events'>>,
+  report: (page: Body<'Events'>) => void,
+): Promise<Body<'Events'>> {
+  const events: Body<'HistoryEvent'>[] = []
+  for await (const page of pages) {
+    report(page)
+    events.push(...page.events)
+    if (events.length === count) return { events, next: page.next }
+    if (events.length > count) return { events: events.slice(0, count), next: events[count - 1]!.cursor }
+  }
+  return { events, next: null }
 }
 
 /**
@@ -298,7 +317,8 @@ class HistoryPages {
       const { body } = await this.one(path, next)
       yield body
       if (body.next === null) return
-      next = { ...first, after: body.next }
+      // An older member searches only `limit` events, and then drops those that the caller's roles hide.
+      next = { ...first, after: body.next, limit: PAGE_SIZE }
     }
   }
 }
