@@ -13,6 +13,7 @@ import {
   LIMITS,
   ProtocolError,
   REVISION,
+  redactSettings,
   revisionOfEvent,
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
@@ -107,7 +108,8 @@ export async function readHistoryPage(intake: Intake, auth: AuthContext, query: 
     const next = page.next === null ? null : encodeCursor(clusterId, page.next)
     const isOldest = query.newestFirst ? next === null : cursorSeq === null
     const trimmedBeforeMs = isOldest ? await findTrimmedBeforeMs(intake, query) : null
-    return { ...page, next, head: encodeCursor(clusterId, last), gaps, trimmedBeforeMs }
+    const events = page.events.map((event) => redactSettings(event, auth))
+    return { ...page, events, next, head: encodeCursor(clusterId, last), gaps, trimmedBeforeMs }
   } finally {
     free()
     intake.historyReads--
