@@ -89,6 +89,8 @@ export type Setting = string | number | boolean | readonly string[] | undefined
 
 export interface Call<S> {
   readonly settings: S
+  /** The flags that the command line, the environment or the file gave. The other settings are defaults. */
+  readonly given: ReadonlySet<string>
   /** One entry per declared operand, and per repetition of the last. An omitted optional operand is ''. */
   readonly operands: readonly string[]
   /** The arguments after `--`. */

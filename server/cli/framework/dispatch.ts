@@ -40,10 +40,10 @@ export async function dispatch(argv: readonly string[], rawIo: Io): Promise<numb
 async function run(command: Command, argv: readonly string[], io: Io): Promise<number> {
   let json = false
   try {
-    const { settings, operands, rest, warnings } = resolveSettings(command, argv, io.env, VARIABLES)
+    const { settings, given, operands, rest, warnings } = resolveSettings(command, argv, io.env, VARIABLES)
     for (const warning of warnings) io.err(`leasehold: ${warning}\n`)
     json = settings.json === true
-    return (await command.run({ settings, operands, rest, io })) ?? EXIT.ok
+    return (await command.run({ settings, given, operands, rest, io })) ?? EXIT.ok
   } catch (error) {
     if (error instanceof UsageError) {
       for (const problem of error.problems) io.err(`leasehold: ${printable(problem)}\n`)

@@ -21,6 +21,7 @@ interface Source {
 
 export interface Invocation {
   readonly settings: Readonly<Record<string, Setting>>
+  readonly given: ReadonlySet<string>
   readonly operands: readonly string[]
   readonly rest: readonly string[]
   /** Oddities that do not prevent the command from running. */
@@ -55,13 +56,14 @@ export function resolveSettings(
 
   const settings: Record<string, Setting> = {}
   for (const [key, flag] of Object.entries(command.flags)) {
-    const given = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
-    settings[key] = (given as Setting) ?? emptyValue(flag)
+    const value = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
+    settings[key] = (value as Setting) ?? emptyValue(flag)
   }
   const conflicts = command.validate?.(settings) ?? []
   if (conflicts.length > 0) throw new UsageError(conflicts)
   warnings.push(...unitWarnings(command, sources, line.operands))
-  return { settings, operands: line.operands, rest: line.rest, warnings }
+  const given = new Set(sources.flatMap(({ values }) => Object.keys(values)))
+  return { settings, given, operands: line.operands, rest: line.rest, warnings }
 }
 
 /** Warns about each duration in effect that has no unit. Later sources override earlier ones. */

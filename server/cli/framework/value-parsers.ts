@@ -9,6 +9,7 @@ import {
   checkMs,
   checkName,
   checkPeerId,
+  checkPeriod,
   checkPrefix,
   checkPrincipal,
   checkQuotaKey,
@@ -20,11 +21,13 @@ import {
   checkZone,
   LEASE_OPS,
   LIMITS,
+  type Period,
   ProtocolError,
   parseAllowance,
   parseDuration,
   parseEndTime as parseEndTimeIn,
   parseRateForm,
+  parseRateTime,
   parseTime as parseTimeIn,
   splitPrincipals,
   unitlessDurationWarning,
@@ -118,19 +121,29 @@ export function parseKeyOverride(text: string): readonly [key: string, quota: st
   return [checkQuotaKey(text.slice(0, at), 'KEY'), checkName(text.slice(at + 1), 'QUOTA')]
 }
 
-/** Parses `NAME=RATE`. A plan name cannot contain `=`. Throws like `parseRate`. */
-export function parsePlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
+/** Splits a value of the given `form` after the plan's name, which cannot contain `=`. Throws like `parseRate`. */
+function splitPlan(text: string, form: string): readonly [name: string, rest: string] {
   const at = text.indexOf('=')
-  if (at < 0) throw new Error(`expects NAME=RATE, got "${text}"`)
-  const name = checkName(text.slice(0, at), 'NAME')
-  return [name, parseRateOrSuggest(text.slice(at + 1), `--plan-allowance ${name}=`)]
+  if (at < 0) throw new Error(`expects ${form}, got "${text}"`)
+  return [checkName(text.slice(0, at), 'NAME'), text.slice(at + 1)]
 }
 
-/** Parses `NAME=ALLOWANCE`. Throws like `parseRate`. */
+export function parsePlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
+  const [name, rate] = splitPlan(text, 'NAME=RATE')
+  return [name, parseRateOrSuggest(rate, `--plan-allowance ${name}=`)]
+}
+
 export function parsePlanAllowance(text: string): readonly [name: string, allowance: Allowance] {
-  const at = text.indexOf('=')
-  if (at < 0) throw new Error(`expects NAME=ALLOWANCE, such as pro=1000/month, got "${text}"`)
-  return [checkName(text.slice(0, at), 'NAME'), parseAllowance(text.slice(at + 1), 'ALLOWANCE')]
+  const [name, allowance] = splitPlan(text, 'NAME=ALLOWANCE, such as pro=1000/month')
+  return [name, parseAllowance(allowance, 'ALLOWANCE')]
+}
+
+export const parsePlanTime = (text: string): readonly [name: string, time: string] =>
+  splitPlan(text, 'NAME=TIME, such as pro=m')
+
+export function parsePlanPeriod(text: string): readonly [name: string, period: Period] {
+  const [name, period] = splitPlan(text, 'NAME=PERIOD, such as pro=month')
+  return [name, checkPeriod(period, 'PERIOD')]
 }
 
 const grantedTokens: Check = (text) => {
@@ -181,11 +194,14 @@ const TEXT_FORMATS = {
   meta: (text) => LEASE_OPS.acquire.fields.meta.check(text, 'it'),
   idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),
   rate: parseRate,
+  rateTime: parseRateTime,
   quotaKey: (text) => checkQuotaKey(text, 'it'),
   namedKey: parseKeyOverride,
   plan: parsePlan,
   allowance: (text) => parseAllowance(text, 'it'),
   planAllowance: parsePlanAllowance,
+  planTime: (text) => parseRateTime(parsePlanTime(text)[1]),
+  planPeriod: parsePlanPeriod,
   timeZone: (text) => checkTimeZone(text, 'it'),
   grantedTokens,
   tenant: (text) => checkTenant(text, 'it'),

@@ -8,7 +8,6 @@ import { applyCluster } from '../support/apply-cluster.js'
 
 const SET = 'quota set api --per-key --rate 60/d'
 const LIMITS = '--allowance 1000/month --time-zone Europe/Berlin --plan pro=600/d --plan-allowance pro=100000/month'
-const warnings = (...lines: string[]) => lines.map((line) => `leasehold: warning: quota api: ${line}\n`).join('')
 
 const { run, ok, apply, writes, state, env } = await applyCluster(t, { clock: midMonthClock })
 
@@ -25,14 +24,13 @@ plan       off allowance 0/day 0/week
   t.equal(await ok('quota get api'), out)
   t.match(await ok('quota list'), /per key, allowance 1000\/month, time zone Europe\/Berlin, plans pro off\n$/)
   t.match(await run('quota set api --rate 1/s'), { code: 1, err: /omitting --per-key would stop counting the usage/ })
-  const removed = ['1000/month', '100000/month of plan pro', '0/day of plan off', '0/week of plan off']
-  t.equal(
-    (await run(`${SET} --plan pro=600/d`)).err,
-    warnings(
-      ...removed.map((text) => `this removes the allowance ${text}`),
-      'this resets the time zone from Europe/Berlin to UTC',
-    ),
-  )
+  t.same((await run(`${SET} --plan pro=600/d`)).err.match(/\S+: .* -> .*/g), [
+    'allowance: 1000/month -> (none)',
+    'timeZone: Europe/Berlin -> UTC',
+    'plans.pro.allowance: 100000/month -> (none)',
+    'plans.off.allowance: 0/day -> (none)',
+    'plans.off.allowance: 0/week -> (none)',
+  ])
   t.notMatch(await ok('quota get api'), /allowance|zone/)
   const refused: [line: string, code: number, err: RegExp][] = [
     ['set a --rate 1000/month', 2, /use --allowance 1000\/month/],
@@ -102,7 +100,7 @@ pools: {}
 `
   t.equal((await apply(plain, '--dry-run')).out, diff)
   t.match(await apply('quotas: {}', '--prune', 'api', '--strict'), { code: 2, err: /stops counting usage/ })
-  t.match(await apply(plain), { code: 0, err: /removes the allowance 5\/week of plan pro/ })
+  t.match(await apply(plain), { code: 0, err: /from Etc.GMT.1 to UTC\n.*removes the allowance 5\/week of plan pro/ })
   t.equal((await apply(plain)).out, 'no changes\n')
   const problems: [fields: string, problem: RegExp][] = [
     ['rate: 5/month', /use allowance: 5\/month/],

@@ -140,7 +140,7 @@ export function quotaSets(names = [...NAMES, '__proto__']): fc.Arbitrary<Map<str
   })
 }
 
-const pool: fc.Arbitrary<PoolSpec> = fc
+export const pool: fc.Arbitrary<PoolSpec> = fc
   .tuple(
     fc.record(
       {

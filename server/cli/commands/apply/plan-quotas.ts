@@ -8,6 +8,7 @@ import {
   planOf,
   QUOTA_DEFAULTS,
   type QuotaSpec,
+  quotaSettingChanges,
 } from '@leasehold/protocol'
 import { QuotaLinks } from '../../../machine/quotas/quota-links.js'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
@@ -16,7 +17,6 @@ import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
 import { formatDuration } from '../../io/output.js'
 import { isKnownTimeZone } from '../../io/zoned-time.js'
-import { describeLosses } from '../quota/allowances.js'
 import { quotaPath } from '../quota/format.js'
 import { hasUsage, keepsRecords, wouldEraseText } from '../quota/records.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
@@ -240,7 +240,14 @@ function checkAllowances({ name, before, after, report }: QuotaChange, { warn }:
   const timeZone = after?.timeZone
   if (timeZone !== undefined && timeZone !== before?.timeZone && !isKnownTimeZone(timeZone))
     report(`there is no time zone ${timeZone}; use an IANA name, such as Europe/Berlin`, 'time-zone')
-  if (before !== null && after?.perKey) for (const loss of describeLosses(before, after)) warn(`quota ${name}: ${loss}`)
+  if (before === null || !after?.perKey) return
+  for (const { setting, from, to } of quotaSettingChanges(before, after)) {
+    const [isAllowance, plan] = /^(?:plans\.(.*)\.)?allowance$/.exec(setting) ?? []
+    if (isAllowance && to === null)
+      warn(`quota ${name}: this removes the allowance ${from}${plan ? ` of plan ${plan}` : ''}`)
+    if (setting === 'timeZone' && timeZone === undefined)
+      warn(`quota ${name}: this resets the time zone from ${from} to ${to}`)
+  }
 }
 
 const endingOf = ({ after }: QuotaChange): string => (after === null ? 'deleting the quota' : 'turning off per-key')

@@ -9,11 +9,10 @@ import {
   routingFields,
 } from '@leasehold/protocol'
 import type { YamlNode } from '../../io/yaml-file.js'
-import { buildSpec, specChecks, specFlags } from '../pool/changes.js'
 import { poolPath } from '../pool/format.js'
-import { periodText } from '../quota/format.js'
+import { buildSpec, flagValuesOf, specChecks, specFlags, withoutDefaultOverlap } from '../pool/spec.js'
 import type { FieldReader } from './field-reader.js'
-import type { Fields, Kind, Value } from './kind.js'
+import type { Fields, Kind } from './kind.js'
 
 function read(node: YamlNode, reader: FieldReader): PoolSpec | undefined {
   reader.open(node, Object.keys(specFlags))
@@ -22,25 +21,7 @@ function read(node: YamlNode, reader: FieldReader): PoolSpec | undefined {
   return reader.failed ? undefined : reader.attempt(reader.at(), () => checkPoolSpec(buildSpec(settings)))
 }
 
-const durationText = (ms: number): string => (ms === 0 ? '0s' : periodText(ms).replace(/^\D/, '1$&'))
-
-function fieldsOf(spec: PoolSpec): Fields {
-  const isDefaultOverlap = spec.overlapMax === checkPoolSpec({ ...spec, overlapMax: null }).overlapMax
-  const fields: Record<keyof typeof specFlags, Value | null> = {
-    'shard-size': spec.shardSize,
-    class: spec.class,
-    overlap: isDefaultOverlap ? null : spec.overlapMax,
-    'workers-max': spec.workersMax,
-    'worker-bytes-max': spec.workerBytesMax,
-    'meta-bytes-max': spec.metaBytesMax,
-    'sized-tenants-max': spec.sizedTenantsMax,
-    settle: durationText(spec.settleMs),
-    forget: durationText(spec.forgetMs),
-    replacements: spec.replacementsMax,
-    lookback: durationText(spec.lookbackMs),
-  }
-  return new Map(Object.entries(fields).filter((field): field is [string, Value] => field[1] !== null))
-}
+const fieldsOf = (spec: PoolSpec): Fields => flagValuesOf(withoutDefaultOverlap(spec))
 
 export const POOLS: Kind<PoolSpec> = {
   noun: 'pool',

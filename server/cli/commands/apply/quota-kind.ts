@@ -1,6 +1,7 @@
 /** Quotas in the file. The fields are the flags of `quota set`, with the maps `keys` and `plans`. */
 import {
   ALLOWANCE_FORMAT,
+  allowanceText,
   CONDITION_FORMAT,
   checkName,
   checkQuotaKey,
@@ -13,10 +14,11 @@ import {
   type QuotaPlan,
   type QuotaSpec,
   ratesOf,
+  rateText,
 } from '@leasehold/protocol'
 import type { YamlNode } from '../../io/yaml-file.js'
 import { specToSend } from '../quota/allowances.js'
-import { allowanceText, quotaPath, rateText } from '../quota/format.js'
+import { quotaPath } from '../quota/format.js'
 import { buildSpec, flagValuesOf, specChecks, specFlags, specOf } from '../quota/spec.js'
 import type { FieldReader } from './field-reader.js'
 import { type Fields, type Kind, sortedFields, type Value } from './kind.js'

@@ -10,6 +10,7 @@ import { styleText } from 'node:util'
 import { HttpClient } from '../../api/http-client.js'
 import { displayNameFlag, logLevelFlag } from '../../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
+import { shellQuote } from '../../io/shell.js'
 import { MAIN_PATH } from '../../main-path.js'
 import { NODE_FLAGS } from '../../process/node-flags.js'
 import { EtcdProcess, prepareEtcd } from './etcd-process.js'
@@ -111,10 +112,6 @@ export const dev = command({
     return new DevCluster(planMembers(options, etcd), secrets, io).run(etcd?.nodes ?? [], settings.demo === true)
   },
 })
-
-/** Quotes a word for a shell. */
-const shellQuote = (word: string): string =>
-  /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
 
 class DevCluster {
   readonly #plan: readonly PlannedMember[]

@@ -1,152 +1,20 @@
-/** `leasehold pool set | delete | join | leave | cordon | uncordon | resize`: the commands that change a pool. */
+/** `leasehold pool delete | join | leave | cordon | uncordon | resize`, and the list of all pool commands. */
 
-import { LIMITS, POOL_DEFAULTS, type PoolSpec, parseDuration } from '@leasehold/protocol'
+import { LIMITS, parseDuration } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
-import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
-import { type Command, command, type Settings } from '../../framework/command.js'
+import { type Command, command } from '../../framework/command.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
-import { containmentWarning, describePool, poolPath } from './format.js'
+import { poolPath } from './format.js'
 import { blastRadius, explain, get, listPools, shard, sizes, workers } from './reads.js'
-import { isolatedChecks, simulate } from './simulate.js'
+import { set, update } from './settings.js'
+import { simulate } from './simulate.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const WORKER = { name: 'WORKER', format: 'name' } as const
 const TENANT = { name: 'TENANT', format: 'tenant' } as const
-
-export const specFlags = {
-  'shard-size': {
-    type: 'integer',
-    min: 1,
-    max: LIMITS.shardSizeMax,
-    default: POOL_DEFAULTS.shardSize,
-    help: 'number of workers per tenant',
-  },
-  class: {
-    type: 'string',
-    choices: ['stateless', 'isolated'],
-    value: 'CLASS',
-    default: POOL_DEFAULTS.class,
-    help: "stateless shards are computed from the pool's map; isolated shards are stored and have bounded overlap",
-  },
-  overlap: {
-    type: 'integer',
-    min: 0,
-    max: LIMITS.isolatedShardMax - 1,
-    help: 'isolated class: maximum number of workers that two tenants share (default: half of --shard-size)',
-  },
-  'workers-max': {
-    type: 'integer',
-    min: 1,
-    max: LIMITS.poolWorkersMax,
-    default: POOL_DEFAULTS.workersMax,
-    help: 'maximum number of workers in the pool',
-  },
-  'worker-bytes-max': {
-    type: 'integer',
-    min: 1,
-    max: LIMITS.nameBytesMax,
-    default: POOL_DEFAULTS.workerBytesMax,
-    help: 'maximum length of a worker ID, in bytes',
-  },
-  'meta-bytes-max': {
-    type: 'integer',
-    min: 0,
-    max: LIMITS.workerMetaBytesMax,
-    default: POOL_DEFAULTS.metaBytesMax,
-    help: "maximum length of a worker's meta, such as its address, in bytes",
-  },
-  'sized-tenants-max': {
-    type: 'integer',
-    min: 0,
-    max: LIMITS.sizedTenantsMax,
-    default: POOL_DEFAULTS.sizedTenantsMax,
-    help: 'stateless class: maximum number of tenants with a stored shard size',
-  },
-  settle: {
-    type: 'string',
-    format: 'duration',
-    default: '5s',
-    help: 'interval at which workers that have joined enter the pool, as one batch',
-  },
-  forget: {
-    type: 'string',
-    format: 'duration',
-    default: '1m',
-    help: 'how long a worker may be down before it is replaced',
-  },
-  replacements: {
-    type: 'integer',
-    min: 0,
-    max: LIMITS.shardSizeMax,
-    default: POOL_DEFAULTS.replacementsMax,
-    help: "maximum number of a tenant's workers replaced per hour",
-  },
-  lookback: {
-    type: 'string',
-    format: 'duration',
-    default: '0ms',
-    help: 'how far back "pool shard --lookback" and the client\'s lookback include a tenant\'s former workers',
-  },
-} as const
-
-const set = command({
-  name: 'pool set',
-  summary: 'create a worker pool, or replace its settings',
-  operands: [NAME],
-  flags: { ...specFlags, ...conditionFlag('pool'), ...clientFlags },
-  notes: ['Omitted settings are reset to their defaults, even if the pool had other values.'],
-  async run({ settings, operands: [name = ''], io }) {
-    const headers = conditionHeaders(settings['if-version'])
-    const query = { method: 'PUT', path: poolPath(name), headers, body: buildSpec(settings) } as const
-    const cluster = connect(settings, io)
-    const response = await cluster
-      .request<Body<'PoolSetResponse'>>(idempotent(query))
-      .catch(explainWithFlags(specChecks(settings)))
-    io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
-    // The response has no worker counts. The change has been made, so a failed read (without pool:read, for example) is
-    // not an error.
-    const read = await cluster.request<Body<'Pool'>>({ method: 'GET', path: poolPath(name) }).catch(() => response)
-    const warning = containmentWarning(read.body)
-    if (warning !== null) io.err(warning)
-  },
-})
-
-/** The return type makes a setting without a flag a compile error. Members of 0.2.0 reject the last two, even if 0. */
-export function buildSpec(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
-  return {
-    shardSize: settings['shard-size'],
-    class: settings.class,
-    overlapMax: settings.overlap ?? null,
-    workersMax: settings['workers-max'],
-    lookbackMs: parseDuration(settings.lookback),
-    forgetMs: parseDuration(settings.forget),
-    settleMs: parseDuration(settings.settle),
-    replacementsMax: settings.replacements,
-    workerBytesMax: settings['worker-bytes-max'],
-    metaBytesMax: settings['meta-bytes-max'] || undefined,
-    sizedTenantsMax: settings['sized-tenants-max'] || undefined,
-  }
-}
-
-export function specChecks(settings: Settings<typeof specFlags>): FlagChecks {
-  const { 'shard-size': shardSize, 'workers-max': workersMax, overlap } = settings
-  const atMost = (flag: 'settle' | 'forget' | 'lookback', maxMs: number) => ({
-    [`--${flag} (${settings[flag]}) cannot exceed ${formatDuration(maxMs)}`]: parseDuration(settings[flag]) > maxMs,
-  })
-  return {
-    [`--shard-size (${shardSize}) cannot exceed --workers-max (${workersMax})`]: shardSize > workersMax,
-    '--overlap requires --class isolated': settings.class !== 'isolated' && overlap !== undefined,
-    '--sized-tenants-max requires --class stateless':
-      settings.class === 'isolated' && settings['sized-tenants-max'] > 0,
-    ...(settings.class === 'isolated' && isolatedChecks(shardSize, overlap)),
-    ...atMost('settle', LIMITS.poolPaceMsMax),
-    ...atMost('forget', LIMITS.poolPaceMsMax),
-    ...atMost('lookback', LIMITS.lookbackMsMax),
-  }
-}
 
 const remove = command({
   name: 'pool delete',
@@ -262,7 +130,7 @@ const resize = command({
     ...clientFlags,
   },
   validate: ({ size, clear }) => ((size === undefined) === !clear ? ['give either --size or --clear'] : []),
-  notes: ['The pool needs room for it: see --sized-tenants-max of "pool set".'],
+  notes: ['The pool needs room for it: see --sized-tenants-max of "pool update".'],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const { size } = settings
     const path = poolPath(name, 'sizes', tenant)
@@ -276,6 +144,7 @@ const resize = command({
 
 export const poolCommands: readonly Command[] = [
   set,
+  update,
   get,
   listPools,
   remove,

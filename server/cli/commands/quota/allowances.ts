@@ -1,14 +1,6 @@
-/** Changes of allowances: what to send, what they remove, and the errors of servers that predate them. */
-import {
-  DEFAULT_TIME_ZONE,
-  hasAllowanceFields,
-  planOf,
-  type QuotaPlan,
-  type QuotaSpec,
-  withAllowanceDefaults,
-} from '@leasehold/protocol'
+/** Changes of allowances: what to send, and the errors of servers that predate them. */
+import { hasAllowanceFields, type QuotaSpec, withAllowanceDefaults } from '@leasehold/protocol'
 import { CliError } from '../../framework/command.js'
-import { allowanceText } from './format.js'
 
 /**
  * The request body that replaces `before`. The server keeps allowances and a time zone that a body omits, and older
@@ -18,20 +10,6 @@ export function specToSend(spec: QuotaSpec, before: QuotaSpec | null): object {
   const isExplicit = hasAllowanceFields(spec) || (before !== null && hasAllowanceFields(before))
   const { plans, ...rest } = isExplicit ? withAllowanceDefaults(spec) : spec
   return { ...rest, ...(Object.keys(plans).length > 0 && { plans }) }
-}
-
-/** One message for each allowance that a change removes, and one if it resets the time zone. */
-export function describeLosses(before: QuotaSpec, after: QuotaSpec): string[] {
-  const removed = ({ allowances = [] }: QuotaPlan, now: QuotaPlan | undefined, owner: string) =>
-    allowances
-      .filter(({ per }) => !now?.allowances?.some((one) => one.per === per))
-      .map((one) => `this removes the allowance ${allowanceText(one)}${owner}`)
-  const resetsZone = before.timeZone !== undefined && after.timeZone === undefined
-  return [
-    ...removed(before, after, ''),
-    ...Object.entries(before.plans).flatMap(([name, plan]) => removed(plan, planOf(after, name), ` of plan ${name}`)),
-    ...(resetsZone ? [`this resets the time zone from ${before.timeZone} to ${DEFAULT_TIME_ZONE}`] : []),
-  ]
 }
 
 /** A `catch` handler that rewords an older server's rejection of the fields and routes of allowances. */

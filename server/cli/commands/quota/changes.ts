@@ -1,6 +1,6 @@
 /** `leasehold quota set | delete`, and the list of all quota commands. */
 
-import { CONDITION_FORMAT, FIRST_FORMAT, periodsOf, type QuotaSpec } from '@leasehold/protocol'
+import { checkQuotaSpec, periodsOf, type QuotaSpec, quotaSettingChanges, updateQuotaSpec } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
 import { explainWithFlags } from '../../api/problem.js'
@@ -8,8 +8,10 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT } from '../../framework/command.js'
 import { formatPairs, jsonLine } from '../../io/output.js'
-import { describeLosses, explainOlderServer, specToSend } from './allowances.js'
+import { warnOfDropped } from '../update/dropped.js'
+import { explainOlderServer, specToSend } from './allowances.js'
 import { assignments } from './assignments.js'
+import { requireConditions } from './conditions.js'
 import { controlCommands } from './controls.js'
 import { describeQuota, quotaPath } from './format.js'
 import { importCommand } from './import/command.js'
@@ -18,30 +20,17 @@ import { get, listQuotas, top, watch } from './reads.js'
 import { KEEP_USAGE, keptText, recordsText } from './records.js'
 import { buildSpec, specChecks, specFlags, specOf } from './spec.js'
 import { take } from './take.js'
+import { update } from './update.js'
+import { buildUpdate, flagOf } from './update-flags.js'
 import { usage } from './usage.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
-/**
- * Returns the headers for `--if-version`. An older member would ignore them and apply the change, so this first checks
- * the cluster's format: once it includes conditions, no such member is serving.
- */
 async function supportedConditionHeaders(
   http: HttpClient,
   version: number | undefined,
 ): Promise<Record<string, string>> {
-  if (version === undefined) return {}
-  const { status, body } = await http.request<Partial<Body<'Cluster'>>>({
-    method: 'GET',
-    path: '/v1/cluster',
-    expect: [403],
-  })
-  // A cluster that has roles also supports conditions.
-  if (status !== 403 && (body.format ?? FIRST_FORMAT) < CONDITION_FORMAT) {
-    const why =
-      'some member runs a version that does not support it, or has --hold-format: finish the upgrade. Nothing was changed'
-    throw new CliError(EXIT.unavailable, `--if-version: ${why}`)
-  }
+  if (version !== undefined) await requireConditions(http, '--if-version')
   return conditionHeaders(version)
 }
 
@@ -60,11 +49,14 @@ const set = command({
   validate: ({ rate, allowance }) =>
     rate.length + allowance.length === 0 ? ['--rate is required, unless there is an --allowance'] : [],
   notes: [
-    'Omitted settings are reset to their defaults, even if the quota had other values.',
-    'That removes omitted allowances too, with a warning. It needs quota:read; without that, they are kept.',
+    'Omitted settings are reset to their defaults. To keep them, use "quota update".',
+    'It warns about each setting that it dropped, and prints a command that restores them.',
+    'Without quota:read, it cannot warn, and keeps omitted allowances.',
     'A change never refills a shared quota. Each key keeps its usage, so a larger burst leaves it more tokens.',
   ],
-  async run({ settings, operands: [name = ''], io }) {
+  async run(call) {
+    const { settings, given, operands, io } = call
+    const [name = ''] = operands
     const spec = buildSpec(settings)
     const http = connect(settings, io)
     const headers = await supportedConditionHeaders(http, settings['if-version'])
@@ -72,7 +64,10 @@ const set = command({
     const endsUsage = before && periodsOf(before).length > 0 && !spec.perKey
     if (endsUsage && periodsOf(spec).length === 0) {
       const why = `${name} has allowances, and omitting --per-key would stop counting the usage of all its keys`
-      throw new CliError(EXIT.rejected, `${why}; add --per-key, or delete the quota first. Nothing was changed`)
+      throw new CliError(
+        EXIT.rejected,
+        `${why}; use "quota update", add --per-key, or delete the quota first. Nothing was changed`,
+      )
     }
     // No warning would be possible, so the server keeps the allowances that the spec omits.
     const body = before === undefined ? spec : specToSend(spec, before)
@@ -81,9 +76,11 @@ const set = command({
       .request<Body<'QuotaSetResponse'>>(query)
       .catch(explainOlderServer)
       .catch(explainWithFlags(specChecks(spec)))
-    for (const loss of before ? describeLosses(before, spec) : [])
-      io.err(`leasehold: warning: quota ${name}: ${loss}\n`)
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
+    if (!before) return
+    const after = checkQuotaSpec(spec)
+    const updated = () => updateQuotaSpec(before, buildUpdate(settings, given))
+    warnOfDropped({ noun: 'quota', before, after, updated, changesOf: quotaSettingChanges, flagOf }, call)
   },
 })
 
@@ -115,6 +112,7 @@ const remove = command({
 
 export const quotaCommands: readonly Command[] = [
   set,
+  update,
   get,
   listQuotas,
   remove,

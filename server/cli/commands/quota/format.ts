@@ -1,6 +1,6 @@
 /** Paths of the quota routes, and the text formatting of their responses. */
 
-import { type Allowance, type Bandwidth, DEFAULT_TIME_ZONE, type LimitState, type QuotaPlan } from '@leasehold/protocol'
+import { allowanceText, DEFAULT_TIME_ZONE, type LimitState, type QuotaPlan, rateText } from '@leasehold/protocol'
 import type { AnyOf } from '../../api/bodies.js'
 import { formatDuration, formatTime, keyText, table } from '../../io/output.js'
 
@@ -13,14 +13,7 @@ export const keyPath = (name: string, key: string, action = ''): string =>
 
 export type QuotaBody = AnyOf<'Quota' | 'QuotaSetResponse'>
 
-/** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
-export function rateText({ tokens, perMs, burst }: Bandwidth): string {
-  return `${tokens}/${periodText(perMs)}${burst === tokens ? '' : `:${burst}`}`
-}
-
 export const ratesText = ({ bandwidths }: QuotaPlan): string => bandwidths.map(rateText).join(' ')
-
-export const allowanceText = ({ tokens, per }: Allowance): string => `${tokens}/${per}`
 
 export const allowancesText = ({ allowances = [] }: QuotaPlan): string => allowances.map(allowanceText).join(' ')
 
@@ -89,18 +82,4 @@ export function describeQuota(quota: QuotaBody): [string, string][] {
 export function kindText({ perKey, shadow, whenUnavailable }: QuotaBody): string {
   const words = [perKey && 'per key', shadow && 'shadow', whenUnavailable === 'allow' && 'allows when unavailable']
   return words.filter((word) => word !== false).join(', ')
-}
-
-/** Formats a period in the largest unit that divides it: `s`, `10s`, `1h`. */
-export function periodText(perMs: number): string {
-  const units = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1_000],
-  ] as const
-  for (const [unit, ms] of units) if (perMs % ms === 0) return perMs === ms ? unit : `${perMs / ms}${unit}`
-  // A duration has at most nine digits before the point.
-  if (perMs >= 1e9) return `${perMs / 1_000}s`
-  return perMs === 1 ? 'ms' : `${perMs}ms`
 }

@@ -44,7 +44,7 @@ function flagOf({ schema, default: value, flag: { name, ...shown } }: QuotaSetti
 }
 
 /** Converts a setting's value to that of its flag, and back. */
-const negateIfNeeded = <T>(setting: QuotaSetting, value: T) => (setting.default === true ? !value : value)
+export const negateIfNeeded = <T>(setting: QuotaSetting, value: T) => (setting.default === true ? !value : value)
 
 /** The settings of a spec, by the names of their flags. */
 export const flagValuesOf = (spec: QuotaSpec) =>

@@ -1,0 +1,103 @@
+/** `leasehold pool set | update`: replace all settings of a pool, or change some of them. */
+import {
+  checkPoolSpec,
+  type PoolSpec,
+  ProtocolError,
+  poolSettingChanges,
+  type SettingChange,
+} from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
+import { type HttpClient, idempotent } from '../../api/http-client.js'
+import { explainWithFlags, failedChecks } from '../../api/problem.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
+import { type Call, type CliError, command, type Io, type Settings } from '../../framework/command.js'
+import { formatPairs, jsonLine } from '../../io/output.js'
+import { POOLS } from '../apply/pool-kind.js'
+import { type FlagValue, warnOfDropped } from '../update/dropped.js'
+import { requireChange, runUpdate, updateFlags, withoutDefaults } from '../update/update.js'
+import { containmentWarning, describePool, type PoolBody, poolPath } from './format.js'
+import { buildSpec, FLAG_NAMES, flagValuesOf, specChecks, specFlags, withoutDefaultOverlap } from './spec.js'
+
+const NAME = { name: 'NAME', format: 'name' } as const
+
+export const set = command({
+  name: 'pool set',
+  summary: 'create a worker pool, or replace its settings',
+  operands: [NAME],
+  flags: { ...specFlags, ...conditionFlag('pool'), ...clientFlags },
+  notes: [
+    'Omitted settings are reset to their defaults. To keep them, use "pool update".',
+    'With pool:read, it warns about each setting that it dropped, and prints a command that restores them.',
+  ],
+  async run(call) {
+    const { settings, operands, io } = call
+    const [name = ''] = operands
+    const headers = conditionHeaders(settings['if-version'])
+    const query = { method: 'PUT', path: poolPath(name), headers, body: buildSpec(settings) } as const
+    const http = connect(settings, io)
+    const stored = await readPool(http, name)
+    const response = await http
+      .request<Body<'PoolSetResponse'>>(idempotent(query))
+      .catch(explainWithFlags(specChecks(settings)))
+    io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
+    if (stored !== null) {
+      const [before, after] = [POOLS.specOf(stored), POOLS.specOf(response.body)]
+      // A default overlap that follows a new shard size was not dropped.
+      const updated = () => applyFlags(withoutDefaultOverlap(before), call)
+      warnOfDropped({ noun: 'pool', before, after, updated, changesOf: poolSettingChanges, flagOf }, call)
+    }
+    await warnOfContainment(http, name, response.body, io)
+  },
+})
+
+export const update = command({
+  name: 'pool update',
+  summary: 'change some settings of a pool, and keep the rest',
+  operands: [NAME],
+  flags: { ...withoutDefaults(specFlags), ...updateFlags },
+  notes: [
+    'It prints the difference, and never overwrites a concurrent change. It needs pool:read and pool:set.',
+    "A change of --class also resets --overlap. A pool's version changes with its workers too.",
+    "A dry run does not check write permissions, or conflicts with the pool's workers and tenants.",
+  ],
+  async run(call) {
+    const { settings, given, operands, io } = call
+    requireChange(specFlags, given)
+    const http = connect(settings, io)
+    const apply = async (stored: PoolSpec) => applyFlags(stored, call)
+    await runUpdate(http, { kind: POOLS, changesOf: poolSettingChanges, apply }, call)
+    if (!settings['dry-run']) await warnOfContainment(http, operands[0]!, null, io)
+  },
+})
+
+/** Throws ProtocolError if the result is invalid. */
+function applyFlags(stored: PoolSpec, { settings, given }: Call<object>): PoolSpec {
+  const named = Object.fromEntries(Object.entries(settings).filter(([flag]) => given.has(flag)))
+  const kept = flagValuesOf(named.class === 'stateless' ? { ...stored, overlapMax: null } : stored)
+  const merged = { ...Object.fromEntries(kept), ...named } as Settings<typeof specFlags>
+  const problems = failedChecks(specChecks(merged))
+  if (problems.length > 0) throw new ProtocolError('INVALID_ARGUMENT', problems.join('; '))
+  return checkPoolSpec(buildSpec(merged))
+}
+
+function flagOf({ setting, to }: SettingChange, target: PoolSpec): FlagValue {
+  // Only the overlap can be null, and the class resets it.
+  const flag = to === null ? 'class' : FLAG_NAMES[setting as keyof PoolSpec]
+  return [flag, String(flagValuesOf(target).get(flag))]
+}
+
+/** Null if a member rejects the read, which serves only a warning and so must not prevent a change. */
+function readPool(http: HttpClient, name: string): Promise<Body<'Pool'> | null> {
+  return http.request<Body<'Pool'>>({ method: 'GET', path: poolPath(name), expect: [403] }).then(
+    ({ status, body }) => (status === 403 ? null : body),
+    (error: CliError) => (error.body === undefined ? Promise.reject(error) : null),
+  )
+}
+
+/** The response to a write has no worker counts. The change has been made, so a failed read is not an error. */
+async function warnOfContainment(http: HttpClient, name: string, written: PoolBody | null, io: Io): Promise<void> {
+  const pool = (await readPool(http, name).catch(() => null)) ?? written
+  const warning = pool && containmentWarning(pool)
+  if (warning !== null) io.err(warning)
+}
