@@ -41,7 +41,7 @@ export function poolWarnings(
 function checkFull({ spec, down, forgotten }: PoolView, { unplaced }: PoolHealth): PoolWarning[] {
   if (unplaced === 0) return []
   const workers = unplaced === 1 ? 'one new worker has' : `${unplaced} new workers have`
-  const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its entries: raise workersMax, or remove them with \`leasehold pool leave\``
+  const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its entries: raise workersMax with \`leasehold pool update\`, or remove them with \`leasehold pool leave\``
   return [{ kind: 'full', detail }]
 }
 

@@ -62,7 +62,16 @@ t.test('usage fails if it is incomplete, and warns if nothing is counted', async
   }
   const { run } = await scripted(t, QUOTA, page(null), QUOTA, page(null, 'a', 'b'))
   t.match(await run('usage api --per day'), { code: 0, out: /^PERIOD.*KEY\n$/, err: /has no allowance per day/ })
-  t.equal((await run('usage api --json')).out, `${JSON.stringify(row('a'))}\n${JSON.stringify(row('b'))}\n`)
+  const line = (key: string) => `${JSON.stringify({ ...row(key), billable: 5 })}\n`
+  t.equal((await run('usage api --json')).out, line('a') + line('b'))
+})
+
+t.test('usage in JSON has billable, although the member omits it', async (t) => {
+  const amounts = (n: number) => ({ used: 50 * n, reserved: 7 * n, cleared: 20 * n, clearedReserved: 2 * n })
+  const plans = [null, 'pro'].map((plan, at) => ({ plan, ...amounts(at + 1) }))
+  const { run } = await scripted(t, QUOTA, { usage: [{ ...row('a'), ...amounts(3), plans }], next: null })
+  const { out } = await run('usage api --json')
+  t.match(JSON.parse(out), { used: 150, billable: 183, plans: [{ billable: 61 }, { billable: 122 }] })
 })
 
 t.test('keys in CSV stay text, and can be recovered', async (t) => {

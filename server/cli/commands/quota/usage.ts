@@ -10,6 +10,7 @@ import {
   usageCsvHeader,
   usageCsvLines,
   usageDetails,
+  withBillable,
   zonedTimeFormatter,
 } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
@@ -70,7 +71,8 @@ export const usage = command({
     "A window includes START and excludes END, both in the quota's time zone. PLAN is the plan of an ended window's",
     "last take, and otherwise the key's assigned plan. Keys without usage or granted tokens are omitted.",
     'RESERVED is the part of USED that is an unsettled estimate. CLEARED is what resets have moved out of USED.',
-    "BILLABLE is USED - RESERVED + CLEARED - CLEARED-RESERVED. With --details, GRANTED is in a window's last row.",
+    'Bill from BILLABLE, which --details and --json print. It is USED - RESERVED + CLEARED - CLEARED-RESERVED.',
+    "With --details, GRANTED is in a window's last row.",
     'The usage that a deleted quota has kept is listed in UTC, and a DATE without a zone then includes every zone.',
     'CSV is RFC 4180, in UTF-8 with a byte order mark. A key or plan that a spreadsheet would change or execute, that',
     "has a control character, or that starts with ', gets a leading '. To recover the exact text, remove one leading '.",
@@ -88,7 +90,7 @@ export const usage = command({
         : { endedSince: new Date(sinceMs).toISOString() }
     const query = { ...windows, limit: String(LIMITS.pageMax), ...(per && { per }), ...(key && { key }) }
     const time = zonedTimeFormatter(zoneOffsetOf(timeZone ?? DEFAULT_TIME_ZONE))
-    const format = json ? jsonFormat : (csv ? csvFormat : tableFormat)(details, time, io)
+    const format = json ? billableJsonFormat : (csv ? csvFormat : tableFormat)(details, time, io)
     const periods = new Set<Period>(per === undefined ? (counted ?? ['month']) : [per as Period])
     const hidden = new Set<string>()
     const inspect = ({ usage: rows }: Page) => {
@@ -144,6 +146,12 @@ function hiddenDetails(row: UsageReportRow): string[] {
     'cleared tokens': parts.some(({ cleared }) => cleared > 0),
     'usage under other plans': parts.some(({ plan }) => plan !== row.plan),
   })
+}
+
+/** Computes `billable`, which older members omit. */
+function billableJsonFormat(rows: readonly UsageReportRow[]): string | Uint8Array {
+  const billableOf = (row: UsageReportRow) => usageDetails(row).reduce((sum, { billable }) => sum + billable, 0)
+  return jsonFormat(rows.map((row) => ({ ...row, billable: billableOf(row), plans: row.plans?.map(withBillable) })))
 }
 
 function tableFormat(details: boolean, time: FormatTime, io: Io): Format<UsageReportRow> {
