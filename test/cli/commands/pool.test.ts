@@ -86,7 +86,7 @@ t.test('pool set and pool get warn on stderr if one tenant can reach more than h
   const warning = /^leasehold: warning: one tenant can crash 4 of the 6 workers of ingest; .* at least 8 workers\n$/
   await staffed('ingest', 6, '--shard-size', '1')
   t.equal((await text('get', 'ingest')).err, '')
-  t.match(await text('set', 'ingest', '--shard-size', '2'), { code: 0, err: warning })
+  t.match(await text('set', 'ingest', '--shard-size', '2', '--settle', '0'), { code: 0, err: warning })
   const { err, body } = await json('get', 'ingest')
   t.match(err, warning)
   t.same(body.warnings, [])
