@@ -168,6 +168,8 @@ export const LIMITS = {
   urlBytesMax: 2_048,
   detailBytesMax: 4_096,
   httpBodyBytesMax: 65_536,
+  /** Plans and anchors in one HTTP request. They are a few milliseconds of work, which other requests wait for. */
+  assignmentChangesMax: 500,
   msgpackDepthMax: 4,
   pageMax: 1_000,
   pageDefault: 100,

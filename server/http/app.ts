@@ -48,6 +48,7 @@ import { shardRoutes } from './routes/pool-shards.js'
 import { shardSizeRoutes } from './routes/pool-sizes.js'
 import { workerRoutes } from './routes/pool-workers.js'
 import { poolRoutes } from './routes/pools.js'
+import { assignmentsRoute } from './routes/quota-assignments.js'
 import { controlRoutes } from './routes/quota-controls.js'
 import { keyRoutes } from './routes/quota-keys.js'
 import { takeRoutes } from './routes/quota-take.js'
@@ -112,6 +113,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   quotaRoutes(app, context, options.askPeers)
   takeRoutes(app, context)
   keyRoutes(app, context)
+  assignmentsRoute(app, context)
   controlRoutes(app, context)
   poolRoutes(app, context)
   workerRoutes(app, context)

@@ -90,6 +90,7 @@ t.test('grants and anchors need quota:set, and the usage list needs quota:read',
     ['quota:set', 'POST /v1/quotas/x/keys/k/grant', { tokens: 1 }],
     ['quota:set', 'PUT /v1/quotas/x/keys/k/anchor', { anchor: 2 }],
     ['quota:set', 'DELETE /v1/quotas/x/keys/k/anchor', undefined],
+    ['quota:set', 'POST /v1/quotas/x/assignments', { changes: [{ key: 'k', anchor: 2 }] }],
     ['quota:read', 'GET /v1/quotas/x/keys', undefined],
   ] as const) {
     await fixture.allow('user', `${NAMED_VERBS.filter((other) => other !== verb)}=x`)

@@ -1,4 +1,4 @@
-/** Searching a long history by type, principal and holder, on real storage. */
+/** Searching a long history by type, principal, holder and role, on real storage. */
 import { type HistoryEvent, historySeq, parseEventTypes } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import { AuthContext, ClientMemory, type Intake, type PageQuery, readHistoryPage } from '#server/intake/index.js'
@@ -26,17 +26,17 @@ replica.readEvents = (query) => store.readEvents(query)
 const memory = new ClientMemory(2 ** 30)
 const intake = { replica, memory, historyReads: 0, limits: { historyReadsMax: 1 } } as unknown as Intake
 
-function read(type: string, query: Partial<PageQuery>) {
+function read(type: string, query: Partial<PageQuery>, auth = new AuthContext(replica, 'p')) {
   const filters = { name: null, prefix: null, pools: true, types: type ? parseEventTypes(type, 'type') : undefined }
-  return readHistoryPage(intake, new AuthContext(replica, 'p'), { cursor: null, limit: 100, ...filters, ...query })
+  return readHistoryPage(intake, auth, { cursor: null, limit: 100, ...filters, ...query })
 }
 
 /** The sequence numbers on each page, and how many events are then left to search. */
-async function search(type: string, query: Partial<PageQuery> = {}): Promise<string[]> {
+async function search(type: string, query: Partial<PageQuery> = {}, auth?: AuthContext): Promise<string[]> {
   const pages: string[] = []
   let cursor: string | null = null
   do {
-    const { events, next, remaining } = await read(type, { ...query, cursor })
+    const { events, next, remaining } = await read(type, { ...query, cursor }, auth)
     pages.push(`[${events.map(({ seq }) => seq)}] ${remaining}`)
     cursor = next
   } while (cursor !== null)
@@ -57,6 +57,16 @@ t.test('filters combine, and a full page continues after its last event', async 
   t.strictSame(await search('pool,expired', { ...range, newestFirst: true }), ['[160] 10', '[150] 0'])
   t.strictSame(await search('expired', { name: 'other', newestFirst: true }), ['[19000] 3616', '[] 0'])
   t.strictSame(await search('pool', { prefix: 'p4', sinceMs: timeOf(19_000) }), ['[19500] 0'])
+})
+
+t.test('a small page searches as far past the events that a role hides', async (t) => {
+  const auth = new AuthContext(replica, 'p')
+  auth.mayReadEvent = ({ name }) => ['p1', 'p4', 'other'].includes(name)
+  t.strictSame(await search('', { limit: 5 }, auth), ['[150] 3616', '[19000,19500] 0'])
+  t.strictSame(await search('', { limit: 5, newestFirst: true }, auth), ['[19500,19000] 3616', '[150] 0'])
+  t.strictSame(await search('', { limit: 5, pools: false }, auth), ['[] 3616', '[19000] 0'])
+  const found = async (query: Partial<PageQuery>) => (await search('', query, auth)).join().match(/\[.*?]/g)
+  t.strictSame(await found({ limit: 1 }), ['[150]', '[]', '[19000]', '[19500]', '[]'])
 })
 
 t.test('the page at the old end of a range reports trimmed events', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Reads named columns from a CSV file as a spreadsheet saves it, in any locale. Rejects ambiguous input rather than
- * misreading it. Import this module lazily: it loads the `csv-parse` package.
+ * misreading it. The file stays off the heap, and no row is kept. Import this module lazily: it loads `csv-parse`.
  */
 import { isUtf8 } from 'node:buffer'
 import { CsvError, parse } from 'csv-parse/sync'
@@ -10,8 +10,9 @@ export const CSV_BYTES_MAX = 64 * 1024 * 1024
 /** The size of a sheet in Excel. */
 const ROWS_MAX = 1_048_576
 const COLUMNS_MAX = 16_384
-/** The header is among this many first lines. */
+/** The header is among this many first lines and bytes. */
 const HEADER_LINE_MAX = 20
+const HEADER_BYTES_MAX = 4 * 1024 * 1024
 const DELIMITERS = [',', ';', '\t', '|']
 const [LF, CR] = [10, 13]
 
@@ -30,29 +31,31 @@ export interface CsvRow<Column extends string> {
   readonly line: number
   /** White space is trimmed only outside quotes. An absent column is empty. */
   readonly cells: Readonly<Record<Column, string>>
-}
-
-export interface CsvTable<Column extends string> {
-  /** Those with text in one of the columns. */
-  readonly rows: readonly CsvRow<Column>[]
-  readonly problems: readonly LineError[]
-  readonly warnings: readonly string[]
   /** False if the file is in a legacy code page. There is no telling which, so only its ASCII text is reliable. */
   readonly isUnicode: boolean
 }
 
-/** The header must have the first of `columns`, and at least one other. Throws LineError if no row can be trusted. */
+export interface CsvVisitor<Column extends string> {
+  /** Receives each row that has text in one of the columns. */
+  row(row: CsvRow<Column>): void
+  problem(line: number, message: string): void
+}
+
+/**
+ * Returns warnings. The header must have the first of `columns`, and at least one other. Throws LineError if no row can
+ * be trusted.
+ */
 export function parseCsv<Column extends string>(
   bytes: Buffer,
   columns: readonly [Column, ...Column[]],
-): CsvTable<Column> {
-  const { text, isUnicode } = decode(bytes)
-  const start = findHeader(text, columns)
-  const rows: CsvRow<Column>[] = []
-  const problems: LineError[] = []
+  visitor: CsvVisitor<Column>,
+): string[] {
+  const utf8 = toUtf8(bytes)
+  const isUnicode = isUtf8(utf8)
+  const start = findHeader(utf8.subarray(0, HEADER_BYTES_MAX), columns)
   const warnings = start.titles.map((line) => `ignored line ${line}, which is above the header`)
   let header: Header<Column> | undefined
-  forEachRecord(text.slice(start.offset), start, (record, line) => {
+  forEachRecord(utf8.subarray(start.offset), start, (record, line) => {
     if (header === undefined) {
       header = readHeader(record, line, columns)
       if (header.ignored.length > 0) warnings.push(`ignored the columns ${header.ignored.map(keyText).join(', ')}`)
@@ -62,30 +65,30 @@ export function parseCsv<Column extends string>(
     const cells = {} as Record<Column, string>
     for (const [column, at] of positions) cells[column] = record[at] ?? ''
     if (record.slice(width).some(hasText))
-      problems.push(new LineError(line, 'the row has more cells than the header; quote cells that contain a separator'))
+      visitor.problem(line, 'the row has more cells than the header; quote cells that contain a separator')
     // A row from another file. It would otherwise be a key without values. Keys such as auth0|17 contain a pipe.
     else if (record.length === 1 && /[,;\t]/.test(record[0]!))
-      problems.push(new LineError(line, 'the whole row is one cell; separate its cells like those of the header'))
-    else if (Object.values<string>(cells).some(hasText)) rows.push({ line, cells })
+      visitor.problem(line, 'the whole row is one cell; separate its cells like those of the header')
+    else if (Object.values<string>(cells).some(hasText)) visitor.row({ line, cells, isUnicode })
   })
-  return { rows, problems, warnings, isUnicode }
+  return warnings
 }
 
 const hasText = (cell: string): boolean => cell.trim() !== ''
 const columnName = (cell: string): string => cell.replaceAll('"', '').trim().toLowerCase()
 
-function decode(bytes: Buffer): { text: string; isUnicode: boolean } {
+/** Removes the byte order mark. A legacy code page is left as it is. */
+function toUtf8(bytes: Buffer): Buffer {
   if (bytes.length > CSV_BYTES_MAX)
     throw new LineError(null, `the file is larger than ${CSV_BYTES_MAX / 2 ** 20} MiB; remove columns, or split it`)
   const magic = bytes.toString('hex', 0, 4)
   if (magic === '504b0304' || magic === 'd0cf11e0')
     throw new LineError(null, 'the file is a workbook or an archive; save it as "CSV UTF-8"')
   const utf16 = magic.startsWith('fffe') ? 'utf-16le' : magic.startsWith('feff') ? 'utf-16be' : null
-  if (utf16 === null && !bytes.subarray(0, 4).includes(0))
-    return { text: new TextDecoder().decode(bytes), isUnicode: isUtf8(bytes) }
+  if (utf16 === null && !bytes.subarray(0, 4).includes(0)) return bytes.subarray(magic.startsWith('efbbbf') ? 3 : 0)
   try {
     if (utf16 !== null && magic !== 'fffe0000')
-      return { text: new TextDecoder(utf16, { fatal: true }).decode(bytes), isUnicode: true }
+      return Buffer.from(new TextDecoder(utf16, { fatal: true }).decode(bytes))
   } catch {
     // Rejected below.
   }
@@ -101,13 +104,15 @@ interface HeaderStart {
 }
 
 /** The delimiter is that of Excel's `sep=` line, or else the one that sets off the required column's name. */
-function findHeader(text: string, columns: readonly [string, ...string[]]): HeaderStart {
+function findHeader(bytes: Buffer, columns: readonly [string, ...string[]]): HeaderStart {
   let delimiters = DELIMITERS
   const above: { line: number; content: string }[] = []
+  // One character for each byte, so that offsets are in bytes.
+  const raw = bytes.toString('latin1')
   const lines = /([^\r\n]*)(?:\r\n?|\n|$)/y
   for (let line = 1; line <= HEADER_LINE_MAX; line++) {
     const offset = lines.lastIndex
-    const content = lines.exec(text)?.[1] ?? ''
+    const content = Buffer.from(lines.exec(raw)?.[1] ?? '', 'latin1').toString()
     const declared = /^"?sep=([^"])/i.exec(content)?.[1]
     if (declared !== undefined) {
       delimiters = [declared]
@@ -154,8 +159,7 @@ function readHeader<Column extends string>(record: string[], line: number, colum
 }
 
 /** Counts lines itself, because the parser counts a CRLF within quotes as two. */
-function forEachRecord(text: string, start: HeaderStart, visit: (record: string[], line: number) => void): void {
-  const bytes = Buffer.from(text)
+function forEachRecord(bytes: Buffer, start: HeaderStart, visit: (record: string[], line: number) => void): void {
   let { line } = start
   let offset = 0
   try {

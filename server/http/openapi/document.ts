@@ -3,6 +3,7 @@
 import type { RouteOptions } from 'fastify'
 import { defaultToEmptyBody } from '../request/content-negotiation.js'
 import * as access from '../schemas/access.js'
+import * as assignments from '../schemas/assignments.js'
 import * as common from '../schemas/common.js'
 import { Headers } from '../schemas/common.js'
 import * as pool from '../schemas/pool.js'
@@ -162,7 +163,7 @@ class Components {
   /** Only those that the document refers to. */
   readonly schemas: Record<string, object> = {}
   readonly #names = new Map<unknown, string>(
-    [access, common, pool, quota].flatMap(Object.entries).map(([name, schema]) => [schema, name]),
+    [access, assignments, common, pool, quota].flatMap(Object.entries).map(([name, schema]) => [schema, name]),
   )
   readonly #sources = new Map<string, Schema>()
 

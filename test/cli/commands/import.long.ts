@@ -3,12 +3,14 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { csvText } from '@leasehold/protocol'
-import { readRows } from '#server/cli/commands/quota/import/rows.js'
+import { Problems } from '#server/cli/commands/quota/import/problems.js'
+import { type Row, readRows as visitRows } from '#server/cli/commands/quota/import/rows.js'
 import { dispatch } from '#server/cli/framework/dispatch.js'
 import { CSV_BYTES_MAX } from '#server/cli/io/csv-file.js'
 import t, { type Test } from '#tap'
 import fc from '../../support/fast-check.js'
 import type { ReplicaSetup } from '../../support/member.js'
+import { startLeasehold } from '../../support/process.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
 const QUOTA = '{per-key: true, allowance: 1/month, plans: {pro: {allowance: 9/month}, "007": {allowance: 7/month}}}'
@@ -23,6 +25,13 @@ async function cluster(t: Test, setup: ReplicaSetup = {}) {
   return { ...member, load }
 }
 
+function readRows(bytes: Buffer) {
+  const [rows, problems] = [[] as Row[], new Problems()]
+  const warnings = visitRows(bytes, problems, (row) => rows.push(row))
+  return { rows, problems: problems.first, warnings }
+}
+
+const BULK = 'POST /v1/quotas/api/assignments'
 const PLAIN = 'key,plan,anchor\nacme,pro,17\nMüller,,5\n'
 const utf16 = (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le')
 
@@ -36,7 +45,7 @@ t.test('it reads what spreadsheets save', async (t) => {
     'quotes and tabs': '"key"\t"plan"\t"anchor"\n"acme"\t"pro"\t17\n"Müller"\t\t5\n',
     'semicolons and decimals': 'key;plan;anchor;a,b\nacme;pro;17,00\nMüller;;05\n',
     'sep=': `sep=:\n${PLAIN.replaceAll(',', ':')}`,
-    'a title and blank rows': 'Customers,,\n,,\nkey,plan,anchor\n\nacme,pro,17,,\n , ,\nMüller,,5\n,,\n',
+    'a title and blank rows': 'Kundenübersicht 顧客,,\n,,\nkey,plan,anchor\n\nacme,pro,17,,\n , ,\nMüller,,5\n,,\n',
     'case and spaces': ' Key , "PLAN" ,Anchor\u00a0\n acme\u00a0, "pro" , 17\n"Müller ", ,5\n',
     'other columns': 'name,anchor,key,plan\n"A, ""B""\nC",17,acme,pro\n,5,Müller\nsee above,,,\n',
   }
@@ -147,7 +156,7 @@ t.test('it writes only what differs', async (t) => {
       { line: 3, key: '0042', field: 'plan', from: null, to: '007' },
     ],
   })
-  t.strictSame([...new Set(writes)], ['DELETE /v1/quotas/api/keys/acme', 'PUT /v1/quotas/api/keys/0042'])
+  t.strictSame([...new Set(writes)], [BULK])
 
   const odd = ['1234567890123450', '1234567890123451', "'1.23E+15", "''a", '...', 'a/b?c%', '"\' a\r\n\0"']
   t.match(await load(`key,plan\n${odd.map((key) => `${key},pro\n`).join('')}`), { code: 0, out: /set 7 plans/ })
@@ -191,44 +200,87 @@ function reject(response: ServerResponse, status: number, code: string): true {
   return true
 }
 
-const MANY = `key,plan\n${Array.from({ length: 100 }, (_, at) => `k${at},pro\n`).join('')}`
+const customers = (count: number, row = (at: number) => `k${at},pro,`): string =>
+  `key,plan,anchor\n${Array.from({ length: count }, (_, at) => `${row(at)}\n`).join('')}`
+const MANY = customers(1_100)
 
-t.test('it outlasts an overload and the loss of a member, on few connections', async (t) => {
+t.test('a request has as many changes as fit', async (t) => {
+  const { load, writes, state } = await cluster(t)
+  t.equal(JSON.parse((await load(customers(6_000), '--json')).out).changes.length, 6_000)
+  // A slow request may be hedged.
+  t.ok(writes.length >= 12 && writes.length <= 24, `${writes.length} requests`)
+  const longest = (at: number) => String(at).padEnd(255, '\x01')
+  t.match(await load(customers(100, (at) => `'${longest(at)},pro,3`)), {
+    code: 0,
+    out: /set 100 plans and 100 anchors/,
+  })
+  t.strictSame([state.keyPlan('api', 'k5999'), state.keyAnchor('api', longest(99))], ['pro', 3])
+})
+
+t.test('it outlasts an overload and the loss of a member', async (t) => {
   const { load, env } = await cluster(t)
   let count = 0
   const first = await proxy(t, env.LEASEHOLD_URL!, () => {
-    if (++count === 20) first.stop()
-    return count >= 20
+    if (++count === 2) first.stop()
+    return count >= 2
   })
   let shed = 0
-  const second = await proxy(t, env.LEASEHOLD_URL!, (_, out) => ++shed <= 40 && reject(out, 503, 'OVERLOADED'))
-  t.match(await load(MANY, '--url', `${first.url},${second.url}`), { code: 0, out: /set 100 plans/ })
-  t.match(await load(MANY), { out: /100 of 100 rows unchanged/ })
+  const second = await proxy(t, env.LEASEHOLD_URL!, (_, out) => ++shed <= 2 && reject(out, 503, 'OVERLOADED'))
+  t.match(await load(MANY, '--url', `${first.url},${second.url}`), { code: 0, out: /set 1100 plans/ })
+  t.match(await load(MANY), { out: /1100 of 1100 rows unchanged/ })
   t.equal(first.seen.idempotencyKeys + second.seen.idempotencyKeys, 0)
-  t.ok(second.seen.connections < shed, `${second.seen.connections} connections for ${shed} writes`)
+})
+
+t.test('it retries only the failed changes of a batch, and names the line of one that fails for good', async (t) => {
+  const { load, env, ok } = await cluster(t)
+  const failing = async (...failures: object[]) => {
+    let count = 0
+    const intercept = (_: unknown, out: ServerResponse) =>
+      ++count === 1 && Boolean(out.end(JSON.stringify({ failures })))
+    return load(customers(9), '--url', (await proxy(t, env.LEASEHOLD_URL!, intercept)).url)
+  }
+  const shed = { index: 2, problem: { status: 503, code: 'OVERLOADED' } }
+  const conflict = { index: 5, problem: { status: 409, code: 'QUOTA_CONFLICT' } }
+  t.match(await failing(shed, conflict), { code: 1, err: /^leasehold: f:7: .*QUOTA_CONFLICT.*at least 7 of 9/ })
+  t.match(await failing(shed, { ...shed, index: 7 }), { code: 0 })
+  t.strictSame((await ok('quota assignments api')).match(/k\d/g), ['k2', 'k7'])
 })
 
 t.test('an import that stops can be run again', async (t) => {
-  const { load, env, file, writes } = await cluster(t)
+  const { load, env, file } = await cluster(t)
   const down = await proxy(t, env.LEASEHOLD_URL!, (_, out) => reject(out, 503, 'OVERLOADED'))
-  t.match(await load(MANY, '--url', down.url, '--retry-for', '1ms'), { code: 3, err: /OVERLOADED.*at least 0 of 100/ })
+  t.match(await load(MANY, '--url', down.url, '--retry-for', '1ms'), { code: 3, err: /OVERLOADED.*at least 0 of 1100/ })
 
   const stop = new AbortController()
-  const slow = await proxy(t, env.LEASEHOLD_URL!, ({ url }) => {
-    if (url?.endsWith('/k50')) stop.abort()
+  const slow = await proxy(t, env.LEASEHOLD_URL!, ({ headers }) => {
+    const isLastBatch = Number(headers['content-length']) < 5_000
+    if (isLastBatch) stop.abort()
     return stop.signal.aborted
   })
   const errors: string[] = []
   const io = { out() {}, err: (text: string) => void errors.push(text), env, color: false, signal: stop.signal }
   t.equal(await dispatch(['quota', 'import', 'api', file(MANY), '--url', slow.url], io), 3)
-  t.match(errors.join(''), /^leasehold: interrupted; made at least \d+ of 100 changes. Run the import again/m)
+  t.match(errors.join(''), /^leasehold: interrupted; made at least 1000 of 1100 changes. Run the import again/m)
+  t.match(await load(MANY), { code: 0, out: /^set 100 plans and 0 anchors; 1000 of 1100/ })
+})
 
-  const strict = await proxy(
-    t,
-    env.LEASEHOLD_URL!,
-    ({ url }, out) => /k99$/.test(url!) && reject(out, 403, 'FORBIDDEN'),
-  )
-  t.match(await load(MANY, '--url', strict.url), { code: 1, err: /^leasehold: f:101: .*FORBIDDEN/m })
-  t.match(await load(MANY), { code: 0, out: /^set 1 plan and 0 anchors; 99 of 100/ })
-  t.strictSame([...new Set(writes)], ['PUT /v1/quotas/api/keys/k99'])
+t.test('an older member gets a request for each change, on few connections', async (t) => {
+  const { load, env, writes } = await cluster(t)
+  let count = 0
+  const older = await proxy(t, env.LEASEHOLD_URL!, ({ method, url }, out) => {
+    if (method === 'POST') return reject(out, 405, 'METHOD_NOT_ALLOWED')
+    return ++count <= 40 ? reject(out, 503, 'OVERLOADED') : url!.endsWith('/k99') && reject(out, 403, 'FORBIDDEN')
+  })
+  t.match(await load(customers(100), '--url', older.url), { code: 1, err: /^leasehold: f:101: .*FORBIDDEN/m })
+  t.ok(older.seen.connections < count, `${older.seen.connections} connections for ${count} writes`)
+  t.match(await load(customers(100)), { code: 0, out: /^set 1 plan and 0 anchors; 99 of 100/ })
+  await load('key,plan,anchor\nk0,(none),4', '--url', older.url)
+  t.strictSame([...new Set(writes)], ['DELETE /v1/quotas/api/keys/k0', 'PUT /v1/quotas/api/keys/k0/anchor'])
+})
+
+t.test('a million rows are checked within a 256 MiB heap', async (t) => {
+  const { env, file } = await cluster(t)
+  const path = file(customers(1_048_575, (at) => `ł${String(at).padEnd(54, 'x')},pro,5`))
+  const { done } = startLeasehold(['quota', 'import', 'api', path], env, { nodeFlags: ['--max-old-space-size=256'] })
+  t.match(await done, { code: 2, err: /f:100002: the file adds 1048575 plans, but the cluster has room for 100000;/ })
 })

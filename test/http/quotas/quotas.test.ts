@@ -328,7 +328,7 @@ t.test('the OpenAPI document describes all quota routes', async (t) => {
     '/v1/quotas/take': 'post',
     '/v1/quotas/{name}/keys/{key}': 'delete,get,put',
     '/v1/quotas/{name}/keys': 'get',
-    '/v1/quotas/{name}/assignments': 'get',
+    '/v1/quotas/{name}/assignments': 'get,post',
     '/v1/quotas/{name}/keys/{key}/anchor': 'delete,put',
     '/v1/quotas/{name}/keys/{key}/grant': 'post',
     '/v1/quotas/{name}/keys/{key}/reset': 'post',

@@ -4,11 +4,13 @@ import { CliError, EXIT, type Io } from '../../../framework/command.js'
 import { CSV_BYTES_MAX, LineError } from '../../../io/csv-file.js'
 import { Columns, counted, keyText, printable } from '../../../io/output.js'
 import { readInput, STDIN } from '../../../io/read-input.js'
-import { type Change, planChanges } from './plan.js'
-import { NONE, readRows } from './rows.js'
+import { type Change, type ImportPlan, planChanges, readQuota } from './plan.js'
+import type { Problems } from './problems.js'
+import { NONE } from './rows.js'
 import { writeChanges } from './write.js'
 
-const PROBLEMS_SHOWN = 20
+/** The changes that are formatted at a time. The text of all may not fit in the heap. */
+const PRINTED_CHANGES = 5_000
 
 interface Options {
   readonly name: string
@@ -22,21 +24,21 @@ export async function importFile(http: HttpClient, options: Options, io: Io): Pr
   const { name, path, dryRun, retryForMs } = options
   const source = path === '-' ? STDIN : path
   const bytes = await readInput(path, CSV_BYTES_MAX, io.signal)
-  let file: ReturnType<typeof readRows>
+  const quota = await readQuota(http, name, io.signal)
+  let plan: ImportPlan
   try {
-    file = readRows(bytes)
+    plan = planChanges(bytes, quota)
   } catch (error) {
-    throw error instanceof LineError ? reportProblems([error], source, io) : error
+    throw error instanceof LineError ? reportProblems({ count: 1, first: [error] }, source, io) : error
   }
-  for (const warning of file.warnings) io.err(`leasehold: warning: ${printable(`${source}: ${warning}`)}\n`)
-  const { changes, problems } = await planChanges(http, name, file.rows, io.signal)
-  if (file.problems.length + problems.length > 0) throw reportProblems([...file.problems, ...problems], source, io)
+  const { rows, changes, problems, warnings } = plan
+  for (const warning of warnings) io.err(`leasehold: warning: ${printable(`${source}: ${warning}`)}\n`)
+  if (problems.count > 0) throw reportProblems(problems, source, io)
   if (!dryRun) await writeChanges(changes, { http, name, source, retryForMs, io })
 
-  const rows = file.rows.length
   const unchanged = rows - new Set(changes.map(({ line }) => line)).size
-  if (options.json) return io.out(`${JSON.stringify({ dryRun, rows, unchanged, changes })}\n`)
-  if (dryRun && changes.length > 0) await io.out(changesTable(changes, io))
+  if (options.json) return printJson({ dryRun, rows, unchanged }, changes, io)
+  if (dryRun) await printTable(changes, io)
   const [set, removed] = [changes.filter(({ to }) => to !== null), changes.filter(({ to }) => to === null)]
   const parts = [
     `${dryRun ? 'would set' : 'set'} ${countsText(set)}`,
@@ -47,11 +49,11 @@ export async function importFile(http: HttpClient, options: Options, io: Io): Pr
 }
 
 /** Prints the first problems, and returns the error that ends the command. */
-function reportProblems(problems: LineError[], source: string, io: Io): CliError {
-  for (const { line, message } of problems.sort((a, b) => (a.line ?? 0) - (b.line ?? 0)).slice(0, PROBLEMS_SHOWN))
+function reportProblems({ count, first }: Pick<Problems, 'count' | 'first'>, source: string, io: Io): CliError {
+  for (const { line, message } of first)
     io.err(`${printable(`${source}${line === null ? '' : `:${line}`}: ${message}`)}\n`)
-  const omitted = problems.length > PROBLEMS_SHOWN ? `, of which the first ${PROBLEMS_SHOWN} are shown` : ''
-  return new CliError(EXIT.usage, `${counted(problems.length, 'problem')}${omitted}; nothing was changed`)
+  const omitted = count > first.length ? `, of which the first ${first.length} are shown` : ''
+  return new CliError(EXIT.usage, `${counted(count, 'problem')}${omitted}; nothing was changed`)
 }
 
 function countsText(changes: readonly Change[]): string {
@@ -59,8 +61,17 @@ function countsText(changes: readonly Change[]): string {
   return `${counted(plans, 'plan')} and ${counted(changes.length - plans, 'anchor')}`
 }
 
-function changesTable(changes: readonly Change[], io: Io): string {
-  return new Columns(['LINE', 'FIELD', 'FROM', 'TO', 'KEY'], io.color).lines(
-    changes.map(({ line, field, from, to, key }) => [line, field, from ?? NONE, to ?? NONE, keyText(key)].map(String)),
-  )
+async function printJson(summary: object, changes: readonly Change[], io: Io): Promise<void> {
+  await io.out(`${JSON.stringify(summary).slice(0, -1)},"changes":[`)
+  for (let at = 0; at < changes.length; at += PRINTED_CHANGES)
+    await io.out((at === 0 ? '' : ',') + JSON.stringify(changes.slice(at, at + PRINTED_CHANGES)).slice(1, -1))
+  await io.out(']}\n')
+}
+
+async function printTable(changes: readonly Change[], io: Io): Promise<void> {
+  const columns = new Columns(['LINE', 'FIELD', 'FROM', 'TO', 'KEY'], io.color)
+  const cells = ({ line, field, from, to, key }: Change) =>
+    [line, field, from ?? NONE, to ?? NONE, keyText(key)].map(String)
+  for (let at = 0; at < changes.length; at += PRINTED_CHANGES)
+    await io.out(columns.lines(changes.slice(at, at + PRINTED_CHANGES).map(cells)))
 }

@@ -1,12 +1,15 @@
 /** Reads the rows of `quota import`, and checks what can be checked without the server. Import it lazily. */
+import { hash } from 'node:crypto'
 import { ANCHOR_MAX, checkQuotaKey, csvText, ProtocolError } from '@leasehold/protocol'
-import { LineError, parseCsv } from '../../../io/csv-file.js'
+import { type CsvRow, LineError, parseCsv } from '../../../io/csv-file.js'
 import { counted, keyText } from '../../../io/output.js'
+import { Problems } from './problems.js'
 
 /** Null removes a value, and undefined leaves it unchanged. */
 export interface Row {
   readonly line: number
   readonly key: string
+  readonly digest: string
   readonly plan: string | null | undefined
   readonly anchor: number | null | undefined
 }
@@ -28,37 +31,45 @@ const DAMAGE: readonly (readonly [RegExp, string])[] = [
 const LONG_NUMBER = /^[1-9]\d{15,}$/
 const ROUNDED_NUMBER = /^\d{15}0+$/
 
-/** Throws LineError if no row can be trusted. */
-export function readRows(bytes: Buffer): { rows: Row[]; problems: LineError[]; warnings: readonly string[] } {
-  const table = parseCsv(bytes, ['key', 'plan', 'anchor'])
-  const longNumbers = table.rows.map(({ cells }) => cells.key.trim()).filter((key) => LONG_NUMBER.test(key))
-  const isRounded = longNumbers.every((key) => ROUNDED_NUMBER.test(key))
-  const rows: Row[] = []
-  const problems = [...table.problems]
-  const lineOf = new Map<string, number>()
-  for (const { line, cells } of table.rows) {
-    try {
-      const key = readKey(cells.key, line, { isUnicode: table.isUnicode, isRounded })
-      const first = lineOf.get(key)
-      if (first !== undefined) throw new LineError(line, `the key ${shown(key)} is also in line ${first}; remove one`)
-      lineOf.set(key, line)
-      rows.push({ line, key, plan: readValue(cells.plan), anchor: readAnchor(cells.anchor, line) })
-    } catch (error) {
-      if (!(error instanceof LineError || error instanceof ProtocolError)) throw error
-      problems.push(new LineError(line, error.message))
-    }
-  }
-  return { rows, problems, warnings: [...table.warnings, ...decomposedKeys(rows)] }
-}
+/** Stands for a key in a map. A million long keys would not fit in a small heap. */
+export const keyDigest = (key: string): string => hash('sha256', key, 'binary')
 
-/** Keys are compared byte by byte. Such a key may be right, so it is neither changed nor rejected. */
-function decomposedKeys(rows: readonly Row[]): string[] {
-  const found = rows.filter(({ key }) => key !== key.normalize())
-  if (found[0] === undefined) return []
-  const example = `such as ${shown(found[0].key)} in line ${found[0].line}`
-  return [
-    `found ${counted(found.length, 'key')} not in Unicode NFC, ${example}; a key that looks the same may not match`,
-  ]
+/** Visits the rows in order, and returns warnings. Throws LineError if no row can be trusted. */
+export function readRows(bytes: Buffer, problems: Problems, visit: (row: Row) => void): string[] {
+  const lineOf = new Map<string, number>()
+  // These count only if every long number in the file ends in zeros.
+  const rounded = new Problems()
+  let hasUnroundedNumber = false
+  // Keys are compared byte by byte. A decomposed one may be right, so it is neither changed nor rejected.
+  const decomposed = { count: 0, example: '' }
+  const readRow = ({ line, cells, isUnicode }: CsvRow<'key' | 'plan' | 'anchor'>): Row => {
+    const key = readKey(cells.key, line, isUnicode)
+    if (LONG_NUMBER.test(cells.key.trim())) {
+      if (ROUNDED_NUMBER.test(key)) rounded.add(line, damageMessage(key, 'a rounded number'))
+      else hasUnroundedNumber = true
+    }
+    const digest = keyDigest(key)
+    const first = lineOf.get(digest)
+    if (first !== undefined) throw new LineError(line, `the key ${shown(key)} is also in line ${first}; remove one`)
+    lineOf.set(digest, line)
+    if (key !== key.normalize() && decomposed.count++ === 0) decomposed.example = `${shown(key)} in line ${line}`
+    return { line, key, digest, plan: readValue(cells.plan), anchor: readAnchor(cells.anchor, line) }
+  }
+  const warnings = parseCsv(bytes, ['key', 'plan', 'anchor'], {
+    problem: (line, message) => problems.add(line, message),
+    row(row) {
+      try {
+        visit(readRow(row))
+      } catch (error) {
+        if (!(error instanceof LineError || error instanceof ProtocolError)) throw error
+        problems.add(row.line, error.message)
+      }
+    },
+  })
+  if (!hasUnroundedNumber) problems.addAll(rounded)
+  if (decomposed.count === 0) return warnings
+  const found = `found ${counted(decomposed.count, 'key')} not in Unicode NFC, such as ${decomposed.example}`
+  return [...warnings, `${found}; a key that looks the same may not match`]
 }
 
 /** A cell in an error message. */
@@ -70,17 +81,20 @@ function cellText(cell: string): { text: string; isExact: boolean } {
   return { text: isExact ? cell.trimStart().slice(1) : cell.trim(), isExact }
 }
 
-function readKey(cell: string, line: number, file: { isUnicode: boolean; isRounded: boolean }): string {
+function readKey(cell: string, line: number, isUnicode: boolean): string {
   const { text: key, isExact } = cellText(cell)
-  if (!file.isUnicode && /\P{ASCII}/u.test(key))
+  if (!isUnicode && /\P{ASCII}/u.test(key))
     throw new LineError(line, `the key ${shown(key)} is not ASCII, and the file is not UTF-8; save it as "CSV UTF-8"`)
   checkQuotaKey(key, 'the key')
   if (isExact) return key
-  const isRounded = file.isRounded && LONG_NUMBER.test(key)
-  const damage = isRounded ? 'a rounded number' : DAMAGE.find(([pattern]) => pattern.test(key))?.[1]
+  const damage = DAMAGE.find(([pattern]) => pattern.test(key))?.[1]
   if (damage === undefined || !csvText(key).startsWith(`"'`)) return key
+  throw new LineError(line, damageMessage(key, damage))
+}
+
+function damageMessage(key: string, damage: string): string {
   const fix = "restore it in a column formatted as text, or if it is right, put ' before it"
-  throw new LineError(line, `the key ${shown(key)} looks like ${damage} from a spreadsheet; ${fix}`)
+  return `the key ${shown(key)} looks like ${damage} from a spreadsheet; ${fix}`
 }
 
 function readValue(cell: string): string | null | undefined {
