@@ -12,6 +12,7 @@ export type QuotaDelete = Message<'quotaDelete'>
 export type KeyPlanSet = Message<'keyPlanSet'>
 export type KeyAnchorSet = Message<'keyAnchorSet'>
 export type UsageTake = Message<'usageTake'>
+export type UsageSubscribe = Message<'usageSubscribe'>
 export type UsageReverse = Message<'usageReverse'>
 export type UsageAdjust = Message<'usageAdjust'>
 export type QuotaPause = Message<'quotaPause'>

@@ -232,6 +232,16 @@ export const COMMAND_CASES: Record<NamesWith<{ kind: 'command' | 'internal' }>, 
       ]
     }),
   ],
+  usageSubscribe: [
+    applying(({ cluster, id }) => ({
+      op: OP.usageSubscribe,
+      principal: TEAM,
+      id: build.fingerprint(id).id,
+      hasIdempotencyKey: true,
+      hasRoom: true,
+      item: build.usageItem(cluster.machine, 'team/api', `s${id}`),
+    })),
+  ],
   usageAdjust: [
     applying(({ cluster, id }) => ({
       op: OP.usageAdjust,

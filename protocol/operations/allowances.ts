@@ -1,6 +1,6 @@
 /** Operations on the allowances of per-key quotas. Takes and settles reach them through `take` and `keyChange`. */
-import { listOf, type ReplyOf, reply, value } from '../codec/reply.js'
-import { ALLOWANCE_FORMAT, USAGE_RECORD_FORMAT, USAGE_REVERSAL_FORMAT } from '../formats.js'
+import { listOf, optional, type ReplyOf, reply, value } from '../codec/reply.js'
+import { ALLOWANCE_FORMAT, SUBSCRIPTION_FORMAT, USAGE_RECORD_FORMAT, USAGE_REVERSAL_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { ANCHOR_MAX, checkPeriod, PERIODS, type Period } from '../quota/allowance.js'
@@ -39,10 +39,10 @@ const ASSIGNMENTS_PAGE = reply({
 export type AssignmentsPage = ReplyOf<typeof ASSIGNMENTS_PAGE>
 
 /**
- * The reply of the state machine to the member that logged a take or an adjustment. It is never sent to a client.
+ * The reply of the state machine to the member that logged a change of usage. It is never sent to a client.
  *
  * - `done`: executed, now or (if `replayed`) by an earlier attempt.
- * - `denied`: the allowance of the item at index `item` has too few tokens.
+ * - `denied`: the allowance of the item at index `item` has too few tokens, or a subscription has no room.
  * - `outdated`: a quota or an anchor has changed since the command was prepared, or it needs a later date.
  * - `superseded`: a later attempt was denied, so this one must not be charged. For the refund of an abandoned attempt:
  *   another one may have been admitted, so nothing was refunded.
@@ -59,10 +59,12 @@ export const USAGE_OUTCOME = reply({
   item: value<number>(),
   /** Of that item, after the command. Empty for a replay. */
   usage: value<readonly WindowUsage[]>(),
+  /** The month that a subscription started. */
+  month: optional(value<Pick<Subscribed, 'anchor' | 'startMs' | 'endMs'>>()),
 })
 export type UsageOutcome = ReplyOf<typeof USAGE_OUTCOME>
 
-/** The month that a subscription started. A replay describes the key's plan, anchor and month as they are now. */
+/** The month that a subscription started. A replay returns the same, whatever has changed since. */
 export const SUBSCRIBED = reply({
   plan: nullable(NAME),
   anchor: value<number>(),
@@ -72,9 +74,13 @@ export const SUBSCRIBED = reply({
 })
 export type Subscribed = ReplyOf<typeof SUBSCRIBED>
 
+/** Precedes the caller's idempotency key in the `request` of a `keySubscribe`. */
+export const SUBSCRIPTION_ID_PREFIX = 'subscribe:'
+
 /** Two digests of a request's ID and parameters. `id` is 0 if the request has no ID. */
 const FINGERPRINT = { id: natural('53 bits'), check: natural('30 more bits') }
 
+const USAGE_ITEM = internal<UsageItem>({ write: (item) => writeUsageItem(item, []), read: readUsageItem })
 const USAGE_ITEMS = internal<readonly UsageItem[]>({
   write: (items) => items.reduce<unknown[]>((out, item) => writeUsageItem(item, out), [items.length]),
   read: (reader) => reader.list(() => readUsageItem(reader)),
@@ -137,12 +143,25 @@ export const ALLOWANCE_OPS = {
       /** For a grant, or from USAGE_RECORD_FORMAT a reset: the only period that it applies to. */
       per: nullable(PERIOD),
       takenAtMs: natural('For a settle: the date of its take, or 0 for the current windows'),
-      item: internal<UsageItem>({ write: (item) => writeUsageItem(item, []), read: readUsageItem }),
+      item: USAGE_ITEM,
       /** For a settle with `takenAtMs`. */
       estimate: recorded(1, natural('The tokens that its take reserved')),
       /** The fingerprint of a take, if this refunds one abandoned attempt of it. The last such refund is executed. */
       takeId: recorded(2, FINGERPRINT.id),
       takeCheck: recorded(3, FINGERPRINT.check),
+    },
+  }),
+  /** Executes a `keySubscribe`. The item has the new plan and anchor, and one window: the month that starts today. */
+  usageSubscribe: command({
+    ...LOGGED,
+    number: 52,
+    format: SUBSCRIPTION_FORMAT,
+    permissions: ['quota:set'],
+    fields: {
+      id: FINGERPRINT.id,
+      hasIdempotencyKey: flag('The caller chose the ID'),
+      hasRoom: flag('The usage budget allows another month. Otherwise only a repeat succeeds'),
+      item: USAGE_ITEM,
     },
   }),
   /** Sets the day on which a key's months start, from the end of its current month. Null removes the anchor. */
@@ -181,7 +200,7 @@ export const ALLOWANCE_OPS = {
   }),
   /**
    * Ends a key's month now, and starts one under `plan`, anchored on today. Null is the quota's own limits. `request` is
-   * `subscribe:` and the idempotency key, or else random. It requires SUBSCRIPTION_REVISION.
+   * random unless the caller gave an idempotency key. It requires SUBSCRIPTION_REVISION.
    */
   keySubscribe: query({
     number: 51,

@@ -53,6 +53,7 @@ export const OP = {
   usageReverse: 49,
   keyAssignments: 50,
   keySubscribe: 51,
+  usageSubscribe: 52,
 } as const
 
 /** Operations that only members append to the log. */
@@ -99,6 +100,7 @@ export const CHANGES: ReadonlySet<number> = new Set([
   OP.acknowledge,
   OP.keepRecord,
   OP.usageReverse,
+  OP.usageSubscribe,
 ])
 
 export const WORK_CLASSES = {
@@ -152,6 +154,7 @@ export const WORK_CLASSES = {
   [OP.usageReverse]: 4,
   [OP.keyAssignments]: 6,
   [OP.keySubscribe]: 4,
+  [OP.usageSubscribe]: 4,
 } as const
 
 // biome-ignore format: one line for each function
@@ -328,6 +331,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.principal, o.id, o.check, o.kind, o.per, o.takenAtMs, o.item],
     toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], check: v[3], kind: v[4], per: v[5], takenAtMs: v[6], item: v[7] }),
   },
+  'op principal id hasIdempotencyKey hasRoom item': {
+    toArray: (o) => [o.op, o.principal, o.id, o.hasIdempotencyKey, o.hasRoom, o.item],
+    toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], hasIdempotencyKey: v[3], hasRoom: v[4], item: v[5] }),
+  },
   'op principal name durationMs request': {
     toArray: (o) => [o.op, o.principal, o.name, o.durationMs, o.request],
     toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], durationMs: v[3], request: v[4] }),
@@ -436,9 +443,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.watchId],
     toObject: (v) => ({ op: v[0], watchId: v[1] }),
   },
-  'outcome replayed taken atMs estimate item usage': {
-    toArray: (o) => [o.outcome, o.replayed, o.taken, o.atMs, o.estimate, o.item, o.usage],
-    toObject: (v) => ({ outcome: v[0], replayed: v[1], taken: v[2], atMs: v[3], estimate: v[4], item: v[5], usage: v[6] }),
+  'outcome replayed taken atMs estimate item usage month': {
+    toArray: (o) => [o.outcome, o.replayed, o.taken, o.atMs, o.estimate, o.item, o.usage, o.month],
+    toObject: (v) => ({ outcome: v[0], replayed: v[1], taken: v[2], atMs: v[3], estimate: v[4], item: v[5], usage: v[6], month: v[7] }),
   },
   'plan anchor startMs endMs replayed': {
     toArray: (o) => [o.plan, o.anchor, o.startMs, o.endMs, o.replayed],

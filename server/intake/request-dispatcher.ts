@@ -16,6 +16,7 @@ import {
   isChange,
   type KeyChange,
   type KeyGrant,
+  type KeySubscribe,
   type Message,
   type MessageWith,
   mayWait,
@@ -163,6 +164,7 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     else if (request.op === OP.draw) this.#submitDraw(request, header)
     else if (request.op === OP.keyChange) this.#submitKeyChange(request, header)
     else if (request.op === OP.keyGrant) this.#submitGrant(request, header)
+    else if (request.op === OP.keySubscribe) this.#submitSubscribe(request, header)
     else this.#queueRead(request as ReadQuery, header)
   }
 
@@ -400,6 +402,13 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     this.#usesQuotas = true
     const ticket = ticketOf(this.#table.occupy(OP.keyGrant, header, this.#nowMs))
     this.#intake.quotas.grant(grant, this, ticket, header.attempt, this.#sender.principal)
+  }
+
+  #submitSubscribe(request: KeySubscribe, header: Header): void {
+    authorizeOp(this.#auth, OP.keySubscribe, request.quota)
+    this.#usesQuotas = true
+    const ticket = ticketOf(this.#table.occupy(OP.keySubscribe, header, this.#nowMs))
+    this.#intake.quotas.subscribe(request, this, ticket, header.attempt, this.#sender.principal)
   }
 
   /** A retry that takes over its own place in a queue does not count as a new waiter. */

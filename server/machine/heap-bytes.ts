@@ -37,6 +37,9 @@ export const ROW_BYTES = {
   usageTally: 288,
   usagePlan: 152,
   usagePlanChange: 80,
+  /** The bounds of a month that a subscription started or ended, and the state that it therefore cannot share. */
+  usageCut: 144,
+  usageSubscription: 64,
   /** Includes the longest principal, zones and meta, since they change in place. */
   worker: 1_600,
   assignment: 320,

@@ -35,6 +35,10 @@ export const MACHINE_LIMITS = {
   usageWindowsPerPeriodMax: 8,
   /** Replaces that limit while the oldest month must stay readable. A new anchor can open a month every day. */
   usageMonthsMax: 64,
+  /** A key with this many readable months cannot subscribe. The rest of `usageMonthsMax` is for those that takes open. */
+  subscriptionMonthsMax: 32,
+  /** A request that follows a subscription in the log belongs to its month, even if dated up to this much earlier. */
+  subscriptionLeadMs: 86_400_000,
   usageKeptMs: LIMITS.usageKeptMs,
   usagePlansMax: LIMITS.usagePlansMax,
   /** The changes of plan that one key's window remembers, so that it can attribute late settles. */

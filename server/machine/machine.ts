@@ -71,6 +71,7 @@ import { keyPlanSet, keyRecordsOf, quotaDelete, quotaSet } from './commands/quot
 import { revoke } from './commands/revoke.js'
 import { shardSizeSet } from './commands/shard-sizes.js'
 import { shardAssign, shardFree, shardViewer } from './commands/shards.js'
+import { usageSubscribe } from './commands/subscribe.js'
 import { suspend } from './commands/suspend.js'
 import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerCordon, workerJoin, workerLeave } from './commands/workers.js'
@@ -573,6 +574,8 @@ function execute(state: State, command: Command): Reply {
       return usageTake(state, command)
     case OP.usageReverse:
       return usageReverse(state, command)
+    case OP.usageSubscribe:
+      return usageSubscribe(state, command)
     case OP.usageAdjust:
       return usageAdjust(state, command)
     case OP.quotaPause:

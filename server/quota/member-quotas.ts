@@ -8,6 +8,7 @@ import type {
   DrawRequest,
   KeyChange,
   KeyGrant,
+  KeySubscribe,
   TakeItem,
   TakeRequest,
   TopQuery,
@@ -17,6 +18,7 @@ import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
 import { QuotaActivity } from './activity/quota-activity.js'
 import { type Adjustment, CountedAdjustments } from './allowances/counted-adjustments.js'
+import { Subscriptions } from './allowances/subscriptions.js'
 import { UsageLog } from './allowances/usage-log.js'
 import { listAssignments, listUsage } from './allowances/usage-report.js'
 import { CatchUps, mayBeOutdated } from './freshness.js'
@@ -67,6 +69,7 @@ export class MemberQuotas implements QuotaService {
   readonly #usageLog: UsageLog
   readonly #path: TakePath
   readonly #adjustments: CountedAdjustments
+  readonly #subscriptions: Subscriptions
 
   constructor(options: QuotasOptions) {
     const { replica, clock, random, telemetry, keysMax = L.keyBucketsMax, keyFiles = null } = options
@@ -103,6 +106,7 @@ export class MemberQuotas implements QuotaService {
     const counting = { ...parts, rates: this.#rates, log: this.#usageLog }
     this.#path = new TakePath({ ...counting, catchUps: this.#catchUps, open: this.#open })
     this.#adjustments = new CountedAdjustments({ ...counting, path: this.#path })
+    this.#subscriptions = new Subscriptions(counting)
   }
 
   take(request: TakeRequest, to: TakeRecipient, id: number, attempt: number, deadlineMs: number): void {
@@ -146,6 +150,10 @@ export class MemberQuotas implements QuotaService {
 
   grant(grant: KeyGrant, to: Recipient, id: number, attempt: number, principal: string): void {
     this.#adjust(grant, principal, { to, id, attempt }, false)
+  }
+
+  subscribe(request: KeySubscribe, to: Recipient, id: number, attempt: number, principal: string): void {
+    this.#subscribe(request, principal, { to, id, attempt }, false)
   }
 
   abandon(take: TakeRequest, takenAtMs: number): void {
@@ -229,6 +237,13 @@ export class MemberQuotas implements QuotaService {
       this.#rates.adjust(adjustment, (outcome) =>
         'code' in outcome ? this.#replies.reject(target, outcome) : this.#replies.adjusted(target, outcome),
       )
+  }
+
+  #subscribe(request: KeySubscribe, principal: string, target: ReplyTarget, confirmed: boolean): void {
+    const restart = () => this.#subscribe(request, principal, target, true)
+    const rejection = this.#subscriptions.validate(request)
+    if (rejection === null) this.#subscriptions.submit(request, principal, target, restart)
+    else this.#reject(target, rejection, confirmed ? null : restart)
   }
 
   /** Rejects the request now if `retry` is null or catching up cannot help. Otherwise calls `retry` after that. */

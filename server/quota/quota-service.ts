@@ -5,6 +5,7 @@ import type {
   DrawRequest,
   KeyChange,
   KeyGrant,
+  KeySubscribe,
   KeyUsage,
   TakeItem,
   TakeRequest,
@@ -57,6 +58,8 @@ export interface QuotaService {
   change(change: KeyChange, to: Recipient, id: number, attempt: number, principal?: string): void
   /** Adds tokens to a key's allowances for their current windows. Replies as `change` does. */
   grant(grant: KeyGrant, to: Recipient, id: number, attempt: number, principal: string): void
+  /** Ends a key's month, and starts one under a plan. Replies with SUBSCRIBED. */
+  subscribe(request: KeySubscribe, to: Recipient, id: number, attempt: number, principal: string): void
   /**
    * Refunds a counted take of one item, whose caller did not get the admission. With an `idempotencyKey`, which needs
    * USAGE_RECORD_FORMAT, call it once for each such attempt: the refund happens only if every admitted attempt was

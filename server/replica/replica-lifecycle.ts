@@ -199,6 +199,10 @@ export class ReplicaLifecycle implements Replica {
     return this.#stateLimits.usage.rejection(isNewKey)
   }
 
+  usageReserveRejection(): string | null {
+    return this.#stateLimits.usage.reserveRejection()
+  }
+
   get latencyMs(): number {
     return this.#log.latencyMs
   }

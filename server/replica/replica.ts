@@ -111,6 +111,8 @@ export interface Replica {
   dateMs(floorMs: number | null): number | null
   /** Why usage cannot be recorded now, or null if it can. `isNewKey` is called only if the answer depends on it. */
   usageRejection(isNewKey: () => boolean): string | null
+  /** Why the reserve above the usage budget has no room for a grant or a subscription, or null if it has. */
+  usageReserveRejection(): string | null
   /** Commands accepted and not yet answered, excluding queued acquires. */
   readonly inFlight: number
   /**

@@ -88,6 +88,7 @@ t.test('grants and anchors need quota:set, and the usage list needs quota:read',
   const { key } = await fixture.key('user')
   for (const [verb, route, body] of [
     ['quota:set', 'POST /v1/quotas/x/keys/k/grant', { tokens: 1 }],
+    ['quota:set', 'POST /v1/quotas/x/keys/k/subscribe', { plan: null }],
     ['quota:set', 'PUT /v1/quotas/x/keys/k/anchor', { anchor: 2 }],
     ['quota:set', 'DELETE /v1/quotas/x/keys/k/anchor', undefined],
     ['quota:set', 'POST /v1/quotas/x/assignments', { changes: [{ key: 'k', anchor: 2 }] }],
@@ -194,6 +195,7 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   usageTake: [],
   usageAdjust: [],
   usageReverse: [],
+  usageSubscribe: [],
 }
 
 t.test('each session operation requires its verb on its name, according to the current role', async (t) => {

@@ -1,5 +1,5 @@
 /**
- * Routes for the keys of a per-key quota: get, reset, settle, grant, and assign a plan or an anchor. The
+ * Routes for the keys of a per-key quota: get, reset, settle, grant, subscribe, and assign a plan or an anchor. The
  * leader holds the buckets and usage is replicated, so every member returns the same result.
  */
 import {
@@ -12,6 +12,8 @@ import {
   OK,
   OP,
   OPERATIONS,
+  SUBSCRIBED,
+  SUBSCRIPTION_ID_PREFIX,
   TAKE,
   takeItem,
 } from '@leasehold/protocol'
@@ -33,6 +35,8 @@ import {
   KeyState,
   ResetQuery,
   SettleBody,
+  SubscribeBody,
+  Subscribed,
 } from '../schemas/quota.js'
 import { usageBody, usageRoutes } from './quota-usage.js'
 import { QUOTA_WRITE_ERRORS } from './quotas.js'
@@ -49,6 +53,7 @@ export function keyRoutes(app: App, context: Context): void {
   planRoutes(app, context)
   anchorRoutes(app, context)
   grantRoute(app, context)
+  subscribeRoute(app, context)
   usageRoutes(app, context)
   app.get(
     '/v1/quotas/:name/keys/:key',
@@ -159,6 +164,38 @@ function grantRoute(app: App, context: Context): void {
   )
 }
 
+function subscribeRoute(app: App, context: Context): void {
+  app.post(
+    '/v1/quotas/:name/keys/:key/subscribe',
+    {
+      config: { op: OP.keySubscribe },
+      schema: {
+        operationId: 'subscribeKey',
+        summary: "End a rate-limit key's month now, and start one under a plan, anchored on today",
+        description:
+          "Pass the payment's ID as Idempotency-Key. A repeat changes nothing, and returns the first result.",
+        params: KeyParams,
+        querystring: NoQuery,
+        headers: IdempotentHeaders,
+        body: SubscribeBody,
+        response: responses({ 200: Subscribed }, [...ADJUST_ERRORS, 'IDEMPOTENCY_MISMATCH']),
+      },
+    },
+    async (request, reply) => {
+      const { name, key } = request.params
+      const { plan } = request.body
+      // Throws if a name or the key is invalid.
+      takeItem(name, 1, key, plan)
+      const fields = { quota: name, key, plan, request: adjustmentId(context, request, SUBSCRIPTION_ID_PREFIX) }
+      const operation = { op: OP.keySubscribe, principal: request.span.principal, ...fields }
+      const result = await dispatch(context, request, operation)
+      if (result === null) return reply.hijack()
+      if (result.code !== OK) return sendFailure(request, reply, result)
+      return sendOk(request, reply, { key, ...SUBSCRIBED.decode(result.fields) })
+    },
+  )
+}
+
 function anchorRoutes(app: App, context: Context): void {
   const schema = {
     params: KeyParams,
@@ -242,7 +279,7 @@ async function adjustKey(
   const operation = {
     ...adjustment,
     principal: request.span.principal,
-    request: adjustmentId(context, request, adjustment.op),
+    request: adjustmentId(context, request, adjustment.op === OP.keyGrant ? 'grant:' : `${request.span.principal}!`),
   }
   const result = await dispatch(context, request, operation)
   if (result === null) return reply.hijack()
@@ -252,11 +289,11 @@ async function adjustKey(
 }
 
 /**
- * The Idempotency-Key, or else a random ID so that members can retry internally. That of a grant names a payment, so
- * it is the same for every caller and client. Throws INVALID_ARGUMENT.
+ * The Idempotency-Key, or else a random ID so that members can retry internally. That of a grant or a subscription
+ * names a payment, so its prefix is the same for every caller and client. Throws INVALID_ARGUMENT.
  */
-function adjustmentId({ random }: Context, request: FastifyRequest, op: number): string {
+function adjustmentId({ random }: Context, request: FastifyRequest, prefix: string): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
-  return `${op === OP.keyGrant ? 'grant:' : `${request.span.principal}!`}${checkIdempotencyKey(header)}`
+  return prefix + checkIdempotencyKey(header)
 }

@@ -229,7 +229,9 @@ const amounts = {
   reserved: Count('The part of used that was taken as an estimate, and has not been settled'),
   cleared: Count('Tokens that resets have moved out of used'),
   clearedReserved: Count('The part of cleared that was taken as an estimate, and has not been settled'),
-  billable: Type.Optional(Count('Tokens to bill: used and cleared, without the estimates that have not been settled')),
+  billable: Type.Optional(
+    Count('Tokens to bill: used and cleared, without unsettled estimates. Older members omit it'),
+  ),
 }
 export const KeyUsage = Type.Object({
   key: KeyName,

@@ -1,9 +1,15 @@
 /** Reads usage as rows of the report. */
-import { type CalendarWindow, type KeyUsage, PERIODS, type UsageItem, type UsageQuery } from '@leasehold/protocol'
+import {
+  type CalendarWindow,
+  type KeyUsage,
+  PERIODS,
+  type Period,
+  type UsageItem,
+  type UsageQuery,
+} from '@leasehold/protocol'
 import type { State } from '../state.js'
 import { plainTally, totalOf } from './tally.js'
-import { type Counter, tallyOf, type UsageRow } from './usage-table.js'
-import { recordsPlans } from './window.js'
+import { boundsOf, type Counter, hasPlans, tallyOf, type UsageRow } from './usage-table.js'
 
 export interface UsagePage {
   readonly usage: readonly KeyUsage[]
@@ -14,8 +20,8 @@ export interface UsagePage {
 export type UsagePageQuery = Omit<UsageQuery, 'name'> & { readonly atMs: number }
 export type WindowsQuery = Pick<UsagePageQuery, 'window' | 'per' | 'endedSinceMs' | 'atMs'>
 
-function isListed({ per, startMs, endMs, nextEndMs }: CalendarWindow, query: WindowsQuery): boolean {
-  const { window, endedSinceMs, atMs } = query
+function isListed({ per, startMs, endMs, nextEndMs }: CalendarWindow, query: WindowsQuery, atMs: number): boolean {
+  const { window, endedSinceMs } = query
   if (per !== (query.per ?? per)) return false
   if (endedSinceMs !== undefined) return endedSinceMs <= endMs && endMs <= atMs
   return window === 'current' ? startMs <= atMs && atMs < endMs : endMs <= atMs && atMs < nextEndMs
@@ -23,22 +29,33 @@ function isListed({ per, startMs, endMs, nextEndMs }: CalendarWindow, query: Win
 
 /** The IDs of the windows that `listUsage` reads. IDs increase, and are never reused. */
 export function listedWindows({ usage }: State, quota: string, query: WindowsQuery): number[] {
-  return usage.windowsOf(quota).flatMap((window) => (isListed(window, query) ? window.id : []))
+  return usage.windowsOf(quota).flatMap((window) => (isListed(window, query, query.atMs) ? window.id : []))
 }
 
-/** By period, and then by date. */
-function listedCounters({ usage }: State, row: UsageRow, query: WindowsQuery): Counter[] {
-  const { window, per, endedSinceMs, atMs } = query
-  const counters: Counter[] = []
-  for (const period of per === null ? PERIODS : [per]) {
-    if (endedSinceMs !== undefined)
-      counters.push(...usage.countersOf(row, period).sort((a, b) => a.state.window.startMs - b.state.window.startMs))
-    else {
-      const counter = window === 'current' ? usage.find(row, period, atMs) : usage.lastEnded(row, period, atMs)
-      if (counter) counters.push(counter)
-    }
+/** The counter's window, as far as it belongs to its key. */
+function windowOf(counter: Counter): CalendarWindow {
+  const { per, nextEndMs } = counter.state.window
+  const { startMs, endMs } = boundsOf(counter)
+  return { per, startMs, endMs, nextEndMs }
+}
+
+/** One key's listed windows of one period, by date. */
+function listedUsage(state: State, quota: string, row: UsageRow, per: Period, query: WindowsQuery): KeyUsage[] {
+  const { usage } = state
+  const current = usage.current(row, per, query.atMs)
+  // A subscription has taken effect even if its month starts just after this member's date.
+  const atMs = Math.max(query.atMs, current === null ? 0 : boundsOf(current).startMs)
+  const counters =
+    query.endedSinceMs === undefined
+      ? [query.window === 'current' ? current : usage.lastEnded(row, per, atMs)]
+      : usage.countersOf(row, per).sort((a, b) => boundsOf(a).startMs - boundsOf(b).startMs)
+  const listed: KeyUsage[] = []
+  for (const counter of counters) {
+    if (!counter) continue
+    const window = windowOf(counter)
+    if (isListed(window, query, atMs)) listed.push(keyUsage(state, { quota, key: row.key, atMs }, window, counter))
   }
-  return counters.filter(({ state }) => isListed(state.window, query))
+  return listed
 }
 
 /** `counter` is null if the key has not opened the window. */
@@ -49,7 +66,7 @@ function keyUsage(
   counter: Counter | null,
 ): KeyUsage {
   const tally = counter === null ? plainTally(null, 0) : tallyOf(counter)
-  const isRecorded = counter !== null && recordsPlans(counter.state.window)
+  const isRecorded = counter !== null && hasPlans(counter)
   const plan = isRecorded && endMs <= atMs ? tally.plan : keyPlans.get(quota, key)
   return {
     key,
@@ -67,7 +84,8 @@ function keyUsage(
 }
 
 export function listUsage(state: State, quota: string, query: UsagePageQuery): UsagePage {
-  const { key, after, limit, atMs } = query
+  const { key, after, limit } = query
+  const periods = query.per === null ? PERIODS : [query.per]
   const { usageReadsPerPageMax, usageRowsPerPageMax } = state.limits
   const { byQuota } = state.usage.table
   const rows = key === undefined ? byQuota.after(quota, after ?? '') : [byQuota.get(quota, key) ?? []].flat()
@@ -77,12 +95,12 @@ export function listUsage(state: State, quota: string, query: UsagePageQuery): U
     const isFull = keys === limit || size >= usageRowsPerPageMax
     if (isFull || reads++ === usageReadsPerPageMax) return { usage, next: lastKey }
     const before = usage.length
-    for (const counter of listedCounters(state, row, query)) {
-      const one = keyUsage(state, { quota, key: row.key, atMs }, counter.state.window, counter)
-      if (one.plans.length === 0 && one.granted === 0) continue
-      usage.push(one)
-      size += Math.max(1, one.plans.length)
-    }
+    for (const per of periods)
+      for (const one of listedUsage(state, quota, row, per, query)) {
+        if (one.plans.length === 0 && one.granted === 0) continue
+        usage.push(one)
+        size += Math.max(1, one.plans.length)
+      }
     if (usage.length > before) keys++
     lastKey = row.key
   }
@@ -94,7 +112,7 @@ export function currentUsage(state: State, item: UsageItem): KeyUsage[] {
   const { usage } = state
   const row = usage.table.get(item.quota, item.key)
   return item.windows.map((calendar) => {
-    const counter = usage.find(row, calendar.per, item.atMs)
-    return keyUsage(state, item, counter?.state.window ?? usage.nextWindow(row, item, calendar), counter)
+    const counter = usage.current(row, calendar.per, item.atMs)
+    return keyUsage(state, item, counter === null ? usage.nextWindow(row, item, calendar) : windowOf(counter), counter)
   })
 }

@@ -4,9 +4,10 @@
  *
  * Most counters are plain: they have one plan and a total. Those of one window and plan share the rest of their state.
  *
- *   quota key -> [n × (window, used, granted), m × details]
+ *   quota key -> [n × (window, used, granted), m × details, j × cut]
  *   details      plan, index of the counter, clearedUntilMs, k, k × (plan, used, reserved, cleared, clearedReserved),
  *                c, c × (afterMs, plan)
+ *   cut          '', index of the counter, startMs, endMs, and if a subscription started it: id, anchor, plan
  *
  * A counter has details if it has a plan or its tally is not simple. Those of a simple one end after the index.
  */
@@ -17,7 +18,24 @@ import { type Change, DirtyRows, type Row } from '../tables/dirty-rows.js'
 import { FieldReader } from '../tables/field-reader.js'
 import type { Table } from '../tables/table.js'
 import { isConsistent, isSimple, plainTally, type Tally, totalOf } from './tally.js'
-import type { Window } from './window.js'
+import { recordsPlans, type Window } from './window.js'
+
+/** Starts a stored cut. No plan has this name. */
+const CUT_MARK = ''
+
+/** The request that started a month. */
+export interface Subscription {
+  readonly id: number
+  readonly anchor: number
+  readonly plan: string | null
+}
+
+type Bounds = Pick<Window, 'startMs' | 'endMs'>
+
+/** The part of a shared window that is one key's month, because a subscription started it late or ended it early. */
+export interface Cut extends Bounds {
+  readonly subscription: Subscription | null
+}
 
 /** A counter's state besides its total. */
 interface CounterState {
@@ -25,7 +43,8 @@ interface CounterState {
   readonly plan: string | null
   /** Null if the counter is plain. */
   readonly tally: Tally | null
-  /** The number of counters that share it. */
+  readonly cut: Cut | null
+  /** The number of counters that share it. A state with a tally or a cut has only one. */
   counters: number
 }
 
@@ -49,6 +68,13 @@ export function countersOf(row: Counter | undefined): Counter[] {
 
 export const tallyOf = ({ state, used }: Counter): Tally => state.tally ?? plainTally(state.plan, used)
 
+export const boundsOf = ({ state }: Counter): Bounds => state.cut ?? state.window
+
+export const subscriptionOf = ({ state }: Counter): Subscription | null => state.cut?.subscription ?? null
+
+/** Whether its tally names plans. In a window that records none, a cut stores the plan that was assigned then. */
+export const hasPlans = ({ state }: Counter): boolean => state.cut !== null || recordsPlans(state.window)
+
 /** V8 would keep the string that a key was cut from alive. */
 const copyOf = (key: string): string => JSON.parse(JSON.stringify(key))
 
@@ -58,8 +84,14 @@ const keyOf = ({ state, key }: UsageRow): string => rowKey(state.window.quota, k
 const rowBytes = (row: UsageRow): number =>
   ROW_BYTES.usage + textBytes(row.key) + Math.max(1, countersOf(row).length - 1) * ROW_BYTES.usageCounter
 
-function stateBytes({ tally }: CounterState): number {
-  if (tally === null) return ROW_BYTES.usageShared
+function stateBytes({ tally, cut }: CounterState): number {
+  if (cut === null) return tally === null ? ROW_BYTES.usageShared : tallyBytes(tally)
+  const { subscription } = cut
+  const subscriptionBytes = subscription === null ? 0 : ROW_BYTES.usageSubscription + textBytes(subscription.plan)
+  return ROW_BYTES.usageCut + subscriptionBytes + (tally === null ? 0 : tallyBytes(tally))
+}
+
+function tallyBytes(tally: Tally): number {
   let bytes = ROW_BYTES.usageTally + textBytes(tally.plan)
   for (const { plan } of tally.plans) bytes += ROW_BYTES.usagePlan + textBytes(plan)
   for (const { plan } of tally.changes) bytes += ROW_BYTES.usagePlanChange + textBytes(plan)
@@ -89,6 +121,20 @@ function readDetails(reader: FieldReader, plan: string | null, used: number): Ta
   }))
   const changes = Array.from({ length: reader.int() }, () => ({ afterMs: reader.int(), plan: reader.textOrNull() }))
   return { plan, granted: 0, plans, clearedUntilMs, changes }
+}
+
+function writeCut({ state: { cut } }: Counter, index: number, out: unknown[]): void {
+  if (cut === null) return
+  const { startMs, endMs, subscription } = cut
+  out.push(CUT_MARK, index, startMs, endMs)
+  if (subscription !== null) out.push(subscription.id, subscription.anchor, subscription.plan)
+}
+
+/** Reads what follows the index. */
+function readCut(reader: FieldReader): Cut {
+  const [startMs, endMs] = [reader.int(), reader.int()]
+  const subscription = reader.atNumber ? { id: reader.int(), anchor: reader.int(), plan: reader.textOrNull() } : null
+  return { startMs, endMs, subscription }
 }
 
 export class UsageTable implements StoredTable<UsageRow> {
@@ -131,7 +177,7 @@ export class UsageTable implements StoredTable<UsageRow> {
 
   /** Appends an empty counter. Call `touch` afterward. */
   addCounter(row: UsageRow, window: Window, plan: string | null): Counter {
-    const counter: Counter = { state: this.#enter(window, plan, null), used: 0, next: null }
+    const counter: Counter = { state: this.#enter(window, plan, null, null), used: 0, next: null }
     this.bytes -= rowBytes(row)
     countersOf(row).at(-1)!.next = counter
     this.bytes += rowBytes(row)
@@ -141,8 +187,16 @@ export class UsageTable implements StoredTable<UsageRow> {
   /** Call `touch` afterward. */
   setTally(counter: Counter, tally: Tally): void {
     const before = counter.state
-    counter.state = this.#enter(before.window, tally.plan, isSimple(tally) && tally.granted === 0 ? null : tally)
+    const isPlain = isSimple(tally) && tally.granted === 0
+    counter.state = this.#enter(before.window, tally.plan, isPlain ? null : tally, before.cut)
     counter.used = totalOf(tally, 'used')
+    this.#leave(before)
+  }
+
+  /** Call `touch` afterward. */
+  setCut(counter: Counter, cut: Cut): void {
+    const before = counter.state
+    counter.state = this.#enter(before.window, before.plan, before.tally, cut)
     this.#leave(before)
   }
 
@@ -173,6 +227,8 @@ export class UsageTable implements StoredTable<UsageRow> {
       fields.push(counter.state.window.id, counter.used, counter.state.tally?.granted ?? 0)
     for (let counter: Counter | null = row, index = 0; counter !== null; counter = counter.next)
       writeDetails(counter, index++, fields)
+    for (let counter: Counter | null = row, index = 0; counter !== null; counter = counter.next)
+      writeCut(counter, index++, fields)
     return fields
   }
 
@@ -192,6 +248,10 @@ export class UsageTable implements StoredTable<UsageRow> {
     while (reader.more) {
       const [plan, counter] = [reader.textOrNull(), countersOf(row)[reader.int()]]
       if (counter === undefined) throw new Error(`stored row ${this.name}/${name}: unknown counter`)
+      if (plan === CUT_MARK) {
+        this.setCut(counter, readCut(reader))
+        continue
+      }
       const tally = readDetails(reader, plan, counter.used)
       if (!isConsistent(tally) || totalOf(tally, 'used') !== counter.used)
         throw new Error(`stored row ${this.name}/${name}: its amounts do not add up`)
@@ -205,7 +265,7 @@ export class UsageTable implements StoredTable<UsageRow> {
   }
 
   #addRow(key: string, window: Window, plan: string | null): UsageRow {
-    const state = this.#enter(window, plan, null)
+    const state = this.#enter(window, plan, null, null)
     const row: UsageRow = { saved: 0, change: -1, key: copyOf(key), state, used: 0, next: null }
     this.byQuota.add(window.quota, row)
     this.size++
@@ -214,12 +274,13 @@ export class UsageTable implements StoredTable<UsageRow> {
   }
 
   /** Returns the state for one more counter. */
-  #enter(window: Window, plan: string | null, tally: Tally | null): CounterState {
-    let state = tally === null ? this.#shared.get(window)?.get(plan) : undefined
+  #enter(window: Window, plan: string | null, tally: Tally | null, cut: Cut | null): CounterState {
+    const isShared = tally === null && cut === null
+    let state = isShared ? this.#shared.get(window)?.get(plan) : undefined
     if (state === undefined) {
-      state = { window, plan, tally, counters: 0 }
+      state = { window, plan, tally, cut, counters: 0 }
       this.bytes += stateBytes(state)
-      if (tally === null) this.#shared.set(window, (this.#shared.get(window) ?? new Map()).set(plan, state))
+      if (isShared) this.#shared.set(window, (this.#shared.get(window) ?? new Map()).set(plan, state))
     }
     state.counters++
     window.keys++
@@ -227,11 +288,11 @@ export class UsageTable implements StoredTable<UsageRow> {
   }
 
   #leave(state: CounterState): void {
-    const { window, plan, tally } = state
+    const { window, plan, tally, cut } = state
     window.keys--
     if (--state.counters > 0) return
     this.bytes -= stateBytes(state)
-    if (tally !== null) return
+    if (tally !== null || cut !== null) return
     const states = this.#shared.get(window)!
     states.delete(plan)
     if (states.size === 0) this.#shared.delete(window)

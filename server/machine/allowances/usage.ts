@@ -1,8 +1,8 @@
 /**
  * The usage of all keys in their calendar windows. The design is in server/quota/allowances/README.md.
  *
- * Invariant: a counter changes only by a command that is dated within its window, and it is removed only once cluster
- * time shows that the following window has ended too.
+ * Invariant: a counter changes only by a command that is dated within its window (but see `current`), and it is
+ * removed only once cluster time shows that the following window has ended too.
  */
 import { type CalendarWindow, type Period, USAGE_RECORD_FORMAT, type UsageItem } from '@leasehold/protocol'
 import type { MetaTable } from '../cluster/meta.js'
@@ -11,7 +11,15 @@ import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
 import type { Anchors } from './anchors.js'
 import { lastChangeMs } from './tally.js'
-import { type Counter, countersOf, type UsageRow, UsageTable } from './usage-table.js'
+import {
+  boundsOf,
+  type Counter,
+  countersOf,
+  type Subscription,
+  subscriptionOf,
+  type UsageRow,
+  UsageTable,
+} from './usage-table.js'
 import { newWindow, recordsPlans, type Window, windowAfter, windowCodec } from './window.js'
 
 /** Cluster time never runs more than this much faster than real time. */
@@ -52,13 +60,22 @@ export class Usage {
     for (const window of this.windows.values()) this.#index(window)
   }
 
-  /** The key's counter for the window of this period that contains `atMs`. */
-  find(row: UsageRow | undefined, per: Period, atMs: number): Counter | null {
+  /** The key's counter of this period that contains `atMs`. A subscribed month also matches `leadMs` before its start. */
+  find(row: UsageRow | undefined, per: Period, atMs: number, leadMs = 0): Counter | null {
+    let found: Counter | null = null
     for (let counter: Counter | null = row ?? null; counter !== null; counter = counter.next) {
       const { window } = counter.state
-      if (window.per === per && window.startMs <= atMs && atMs < window.endMs && this.#isLive(window)) return counter
+      const { startMs, endMs } = boundsOf(counter)
+      if (window.per !== per || endMs <= atMs || !this.#isLive(window)) continue
+      if (subscriptionOf(counter) !== null && startMs <= atMs + leadMs) found = counter
+      else if (startMs <= atMs) found ??= counter
     }
-    return null
+    return found
+  }
+
+  /** The counter for a new request with this date. If it was dated just before a subscription, that is the new month. */
+  current(row: UsageRow | undefined, per: Period, atMs: number): Counter | null {
+    return this.find(row, per, atMs, this.#limits.subscriptionLeadMs)
   }
 
   /** The key's counters of this period whose windows have not been dropped. */
@@ -69,8 +86,8 @@ export class Usage {
   lastEnded(row: UsageRow | undefined, per: Period, atMs: number): Counter | undefined {
     let last: Counter | undefined
     for (const counter of this.countersOf(row, per)) {
-      const { endMs } = counter.state.window
-      if (endMs <= atMs && endMs > (last?.state.window.endMs ?? 0)) last = counter
+      const { endMs } = boundsOf(counter)
+      if (endMs <= atMs && (last === undefined || endMs > boundsOf(last).endMs)) last = counter
     }
     return last
   }
@@ -79,7 +96,7 @@ export class Usage {
   nextWindow(row: UsageRow | undefined, { quota, key, atMs }: UsageItem, calendar: CalendarWindow): CalendarWindow {
     const last = this.lastEnded(row, calendar.per, atMs)
     if (last === undefined) return calendar
-    return windowAfter(last.state.window.endMs, calendar, calendar.per === 'month' && this.#anchors.isNew(quota, key))
+    return windowAfter(boundsOf(last).endMs, calendar, calendar.per === 'month' && this.#anchors.isNew(quota, key))
   }
 
   /**
@@ -90,7 +107,7 @@ export class Usage {
     const { quota, key, atMs, windows } = item
     let row = this.table.get(quota, key)
     for (const calendar of windows) {
-      const counter = this.find(row, calendar.per, atMs)
+      const counter = this.current(row, calendar.per, atMs)
       const window = counter?.state.window ?? this.#share(item, this.nextWindow(row, item, calendar))
       this.#keep(window, atMs)
       if (counter !== null) continue
@@ -100,20 +117,36 @@ export class Usage {
       else this.#addCounter(row, window, recorded, atMs)
     }
     this.table.touch(row!)
-    return windows.map(({ per }) => this.find(row, per, atMs)!)
+    return windows.map(({ per }) => this.current(row, per, atMs)!)
+  }
+
+  /** Gives the key an empty counter for the item's only window, from `startMs` on. */
+  startMonth(item: UsageItem, startMs: number, subscription: Subscription): Counter {
+    const { quota, key, plan, atMs, windows } = item
+    const window = this.#share(item, windows[0]!)
+    this.#keep(window, atMs)
+    let row = this.table.get(quota, key)
+    if (row === undefined) row = this.table.insert(key, window, plan)
+    else this.#addCounter(row, window, plan, atMs)
+    const counter = countersOf(row).at(-1)!
+    this.table.setCut(counter, { startMs, endMs: window.endMs, subscription })
+    this.table.touch(row)
+    return counter
   }
 
   /**
    * Returns the `takenAtMs` of a take that has been charged to these counters. Members date takes, so their dates need
-   * not be in the order of the log. This one is moved past the resets and changes of plan that came before it, as far
-   * as its windows allow.
+   * not be in the order of the log. This one is moved past the resets, changes of plan and subscriptions that came
+   * before it, as far as its windows allow.
    */
   dateTake(counters: readonly Counter[], atMs: number): number {
     if (!this.#isRecording()) return atMs
     let [earliestMs, endMs] = [0, Number.POSITIVE_INFINITY]
-    for (const { state } of counters) {
+    for (const counter of counters) {
+      const { state } = counter
+      if (state.cut !== null) earliestMs = Math.max(earliestMs, state.cut.startMs)
       if (state.tally !== null) earliestMs = Math.max(earliestMs, lastChangeMs(state.tally) + 1)
-      endMs = Math.min(endMs, state.window.endMs)
+      endMs = Math.min(endMs, boundsOf(counter).endMs)
     }
     const takenAtMs = Math.max(atMs, Math.min(earliestMs, endMs - 1))
     for (const { state } of counters) {
@@ -170,10 +203,10 @@ export class Usage {
     const found: (readonly [UsageRow, Counter])[] = []
     let reads = 0
     for (const row of this.table.byQuota.after(window.quota, window.sweptKey)) {
-      for (let counter: Counter | null = row; counter !== null; counter = counter.next)
-        if (counter.state.window === window) found.push([row, counter])
+      // Last first, because removing a row's first counter moves its second.
+      for (const counter of countersOf(row).reverse()) if (counter.state.window === window) found.push([row, counter])
       window.sweptKey = row.key
-      if (++reads === SWEEP_READS || found.length === SWEEP_WRITES) break
+      if (++reads === SWEEP_READS || found.length >= SWEEP_WRITES) break
     }
     for (const [row, counter] of found) this.table.removeCounter(row, counter)
     if (window.keys > 0) this.windows.touch(window)
@@ -200,25 +233,25 @@ export class Usage {
     this.#byDropTime.reorder(window)
   }
 
-  /** A key has many counters only if cluster time lags far behind the date, or if its anchor changes every few days. */
+  /** A key has many counters only if cluster time lags far behind the date, or if it often starts a new month. */
   #addCounter(row: UsageRow, window: Window, plan: string | null, atMs: number): void {
     const counters = this.countersOf(row, window.per)
     const { usageWindowsPerPeriodMax, usageMonthsMax } = this.#limits
     this.table.addCounter(row, window, plan)
     if (counters.length < usageWindowsPerPeriodMax) return
     const oldest = counters[0]!
-    if (counters.length >= usageMonthsMax || atMs >= this.#readableUntilMs(oldest.state.window))
+    if (counters.length >= usageMonthsMax || atMs >= this.#readableUntilMs(window.per, boundsOf(oldest).endMs))
       this.table.removeCounter(row, oldest)
   }
 
   /** The date until which an ended month must stay readable, whatever windows follow it. 0 for other windows. */
-  #readableUntilMs({ per, endMs }: CalendarWindow): number {
+  #readableUntilMs(per: Period, endMs: number): number {
     return per === 'month' && this.#isRecording() ? endMs + this.#limits.usageKeptMs : 0
   }
 
   /** The cluster time at which a window that is in use at the date `atMs` may be dropped. */
   #dropTimeOf(window: CalendarWindow, atMs: number): number {
-    const untilMs = Math.max(window.nextEndMs, this.#readableUntilMs(window))
+    const untilMs = Math.max(window.nextEndMs, this.#readableUntilMs(window.per, window.endMs))
     return this.#meta.row.timeMs + Math.ceil((untilMs - atMs) * CLOCK_RATE_MAX)
   }
 

@@ -25,7 +25,7 @@ import {
 } from '@leasehold/protocol'
 import type { Fingerprint, RecentRequest } from '../allowances/recent-requests.js'
 import { afterReset, changesPlan, charged, lastChangeMs, type Settlement, settled } from '../allowances/tally.js'
-import { type Counter, tallyOf } from '../allowances/usage-table.js'
+import { boundsOf, type Counter, tallyOf, type UsageRow } from '../allowances/usage-table.js'
 import { recordsPlans } from '../allowances/window.js'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import type { RequestRecord } from '../idempotency/record.js'
@@ -48,7 +48,7 @@ const NOTHING: UsageOutcome = {
   item: 0,
   usage: [],
 }
-const replyWith = (outcome: Partial<UsageOutcome>): Reply => ok(USAGE_OUTCOME, { ...NOTHING, ...outcome })
+export const replyWith = (outcome: Partial<UsageOutcome>): Reply => ok(USAGE_OUTCOME, { ...NOTHING, ...outcome })
 
 /** The plan whose limits apply to the item, or null for the quota's own. The quota must exist. */
 function planFor({ quotas, keyPlans }: State, { quota, key, plan }: UsageItem): string | null {
@@ -65,8 +65,8 @@ export function usageOf(state: State, item: UsageItem, plan = planFor(state, ite
   const row = usage.table.get(quota, key)
   return windows.map((calendar) => {
     const { per } = calendar
-    const counter = usage.find(row, per, atMs)
-    const { startMs, endMs } = counter?.state.window ?? usage.nextWindow(row, item, calendar)
+    const counter = usage.current(row, per, atMs)
+    const { startMs, endMs } = counter === null ? usage.nextWindow(row, item, calendar) : boundsOf(counter)
     const allowance = allowances?.find((one) => one.per === per)
     const limit = allowance === undefined ? null : allowance.tokens + (counter?.state.tally?.granted ?? 0)
     return { per, limit, used: counter?.used ?? 0, startMs, endMs }
@@ -89,11 +89,16 @@ export function tokensBefore(items: readonly UsageItem[], index: number): number
   return tokens
 }
 
-/** Returns null if the item can be executed. A fault in one member's calendar must not stop every replica. */
+/** Returns null if the item can be executed. */
 function checkItem({ quotas, anchors }: State, item: UsageItem): Reply | null {
-  const { quota, key, atMs, windows } = item
+  const { quota, key } = item
   if (quotas.get(quota)?.version !== item.version || (anchors.get(quota, key) ?? DEFAULT_ANCHOR) !== item.anchor)
     return replyWith({ outcome: 'outdated' })
+  return checkWindows(item)
+}
+
+/** A fault in one member's calendar must not stop every replica. */
+export function checkWindows({ quota, atMs, windows }: UsageItem): Reply | null {
   let isDated = windows.length > 0
   for (const { startMs, endMs, nextEndMs } of windows) isDated &&= startMs <= atMs && atMs < endMs && endMs < nextEndMs
   if (isDated) return null
@@ -131,7 +136,7 @@ export function usageReverse(state: State, command: UsageReverse): Reply {
   for (const item of command.items) {
     const { tokens } = item
     const refund = { takenAtMs: command.takenAtMs, tokens: -tokens, estimate: command.estimate ? tokens : 0 }
-    settle(state, item, countersAt(usage, item, item.atMs), refund)
+    settle(state, item, countersToReverse(usage, item, command.takenAtMs), refund)
   }
   recentTakes.add(command, -command.attempt, 0)
   return replyWith({})
@@ -171,8 +176,8 @@ export function usageTake(state: State, command: UsageTake): Reply {
 }
 
 /**
- * Whether a take must be dated again: one of its windows ended while it was on its way, and before a reset or a change
- * of plan that it follows in the log. No `takenAtMs` could then lead its settle to the right amounts.
+ * Whether a take must be dated again: one of its windows ended while it was on its way, and before a reset, a change of
+ * plan or a subscription that it follows in the log. No `takenAtMs` could then lead its settle to the right amounts.
  * `endMs` is the first end of the keys' own windows, which differ from the calendar's after a change of zone or anchor.
  */
 function isOvertaken(
@@ -184,11 +189,11 @@ function isOvertaken(
   if (wallMs < endMs) return false
   return items.some((item, index) =>
     item.windows.some(({ per }) => {
-      const counter = usage.find(usage.table.get(item.quota, item.key), per, item.atMs)
+      const counter = usage.current(usage.table.get(item.quota, item.key), per, item.atMs)
       if (counter === null) return false
-      const [{ window }, tally] = [counter.state, tallyOf(counter)]
+      const [{ window, cut }, tally] = [counter.state, tallyOf(counter)]
       const isChange = recordsPlans(window) && changesPlan(tally, { plan: plans[index]!, named: item.plan })
-      const boundaryMs = Math.max(lastChangeMs(tally), isChange ? window.lastAtMs : 0)
+      const boundaryMs = Math.max(lastChangeMs(tally), isChange ? window.lastAtMs : 0, (cut?.startMs ?? 0) - 1)
       return endMs <= boundaryMs + 1 && boundaryMs - item.atMs <= OVERTAKEN_MS_MAX
     }),
   )
@@ -265,7 +270,7 @@ function applySettle(state: State, { item, takenAtMs, estimate = 0 }: UsageAdjus
     settle(state, item, countersOfTake(usage, item, takenAtMs, estimate > 0), { takenAtMs, tokens, estimate })
   else if (tokens > 0) charge(state, item, planFor(state, item), tokens, false)
   else
-    settle(state, item, countersAt(usage, item, item.atMs), {
+    settle(state, item, currentCounters(usage, item), {
       takenAtMs: Number.POSITIVE_INFINITY,
       tokens,
       estimate: 0,
@@ -275,7 +280,7 @@ function applySettle(state: State, { item, takenAtMs, estimate = 0 }: UsageAdjus
 /** Returns the change for each period. */
 function applyGrant(state: State, { item, per }: UsageAdjust): TokensByPeriod {
   const { usage } = state
-  const counters = item.tokens > 0 ? usage.open(item, planFor(state, item)) : countersAt(usage, item, item.atMs)
+  const counters = item.tokens > 0 ? usage.open(item, planFor(state, item)) : currentCounters(usage, item)
   const tokens = noTokens(item, per)
   for (const counter of counters) {
     const { window } = counter.state
@@ -291,7 +296,7 @@ function applyGrant(state: State, { item, per }: UsageAdjust): TokensByPeriod {
 /** Returns the tokens that were cleared in each period. Older formats cannot store them. */
 function applyReset({ usage }: State, { item, per }: UsageAdjust, isRecording: boolean): TokensByPeriod {
   const tokens = noTokens(item, isRecording ? per : null)
-  for (const counter of countersAt(usage, item, item.atMs)) {
+  for (const counter of currentCounters(usage, item)) {
     const { window } = counter.state
     if (!(window.per in tokens)) continue
     const tally = tallyOf(counter)
@@ -306,16 +311,25 @@ function applyReset({ usage }: State, { item, per }: UsageAdjust, isRecording: b
 const noTokens = ({ windows }: UsageItem, only: Period | null): TokensByPeriod =>
   Object.fromEntries(windows.flatMap(({ per }) => (per === (only ?? per) ? [[per, 0]] : [])))
 
-/** The item's existing counters for this date, which are about to change. */
-function countersAt(
-  usage: State['usage'],
-  item: UsageItem,
-  atMs: number,
-  periods = periodsIn(item),
-): readonly Counter[] {
-  const row = usage.table.get(item.quota, item.key)
+function rowToChange(usage: State['usage'], { quota, key }: UsageItem): UsageRow | undefined {
+  const row = usage.table.get(quota, key)
   if (row !== undefined) usage.table.touch(row)
-  return periods.flatMap((per) => usage.find(row, per, atMs) ?? [])
+  return row
+}
+
+/** The existing counters for the item's windows. */
+function currentCounters(usage: State['usage'], item: UsageItem): Counter[] {
+  const row = rowToChange(usage, item)
+  return item.windows.flatMap(({ per }) => usage.current(row, per, item.atMs) ?? [])
+}
+
+/** The counters that this item of a take was charged to. Only `takenAtMs` shows on which side of a cut that was. */
+function countersToReverse(usage: State['usage'], item: UsageItem, takenAtMs: number): Counter[] {
+  const row = rowToChange(usage, item)
+  return item.windows.flatMap(({ per }) => {
+    const counter = usage.find(row, per, takenAtMs)
+    return counter?.state.cut ? counter : (usage.find(row, per, item.atMs) ?? [])
+  })
 }
 
 const periodsIn = ({ windows }: UsageItem): readonly Period[] => windows.map(({ per }) => per)
@@ -326,7 +340,8 @@ const periodsIn = ({ windows }: UsageItem): readonly Period[] => windows.map(({ 
  */
 function countersOfTake(usage: State['usage'], item: UsageItem, takenAtMs: number, isExact: boolean): Counter[] {
   const always = isExact ? [] : periodsIn(item)
-  return countersAt(usage, item, takenAtMs, PERIODS).filter(
+  const row = rowToChange(usage, item)
+  return PERIODS.flatMap((per) => usage.find(row, per, takenAtMs) ?? []).filter(
     ({ state: { window } }) =>
       always.includes(window.per) || (window.firstAtMs <= takenAtMs && takenAtMs <= window.lastAtMs),
   )

@@ -7,7 +7,13 @@
  *
  * A zone is assumed to change its UTC offset at most once in two days.
  */
-import { type CalendarWindow, DEFAULT_TIME_ZONE, invalidArgument, type Period } from '@leasehold/protocol'
+import {
+  type CalendarWindow,
+  DEFAULT_ANCHOR,
+  DEFAULT_TIME_ZONE,
+  invalidArgument,
+  type Period,
+} from '@leasehold/protocol'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 3_600_000
@@ -44,6 +50,12 @@ export function windowAt(per: Period, timeZone: string, anchor: number, atMs: nu
   if (cached !== undefined && cached.startMs <= atMs && atMs < cached.endMs) return cached
   windows[index] = computeWindow(per, offsetAt, anchor, atMs)
   return windows[index]
+}
+
+/** The day of the month, from 1, of the day window that contains `atMs`. Throws like `checkKnownTimeZone`. */
+export function dayOfMonth(timeZone: string, atMs: number): number {
+  const { startMs } = windowAt('day', timeZone, DEFAULT_ANCHOR, atMs)
+  return new Date(startMs + zoneOf(timeZone).offsetAt(startMs)).getUTCDate()
 }
 
 function zoneOf(timeZone: string): Zone {

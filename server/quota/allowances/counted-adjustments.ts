@@ -136,9 +136,11 @@ export class CountedAdjustments {
     const item = log.counts(taken) ? log.prepare(taken, tokens ?? 0) : uncountedItem(taken, tokens!, takenAtMs)
     if ('code' in item) return item
     const kind = 'per' in adjustment ? 'grant' : tokens === null ? 'reset' : 'settle'
-    // What was admitted must be settled, and an operator's change made, even if there is no room.
-    const noRoom = kind === 'settle' && takenAtMs === 0 && item.tokens > 0 ? log.checkRoom(item) : null
-    if (noRoom !== null) return noRoom
+    // Only an addition to the current windows can create a row.
+    if (takenAtMs === 0 && item.tokens > 0) {
+      const noRoom = kind === 'grant' ? log.checkReserve(item) : log.checkRoom(item)
+      if (noRoom !== null) return noRoom
+    }
     const per = periodOf(adjustment)
     const fingerprint = fingerprintOf([request, quota, key, kind, ...(kind === 'reset' && per !== null ? [per] : [])])
     const command = { op: OP.usageAdjust, principal, ...fingerprint, kind, per, takenAtMs, item } as const

@@ -4,6 +4,7 @@ import {
   DEFAULT_TIME_ZONE,
   errorOfWire,
   FAILURE,
+  type KeySubscribe,
   OK,
   ProtocolError,
   periodsOf,
@@ -13,6 +14,7 @@ import {
   type UsageItem,
   type UsageOutcome,
   type UsageReverse,
+  type UsageSubscribe,
   type UsageTake,
 } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
@@ -21,7 +23,7 @@ import { ChurnMap, digestOf, type Fingerprint } from '../../replica/index.js'
 import { resolveKeyOverride } from '../keyed/plans.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaReplies, Rejection } from '../replies.js'
-import { windowAt } from './calendar.js'
+import { dayOfMonth, windowAt } from './calendar.js'
 
 const DATE_UNKNOWN: Rejection = {
   code: 'NO_QUORUM',
@@ -32,6 +34,9 @@ const LOG_FULL: Rejection = {
   code: 'OVERLOADED',
   message: 'too many changes of usage are waiting to be committed; nothing was executed',
 }
+
+const limitReached = (message: string | null): Rejection | null =>
+  message === null ? null : { code: 'LIMIT_REACHED', message }
 
 export const NO_FINGERPRINT: Fingerprint = { id: 0, check: 0 }
 
@@ -102,17 +107,33 @@ export class UsageLog implements Recipient {
     }
   }
 
-  /** Why the item's usage cannot be recorded now. A key that has usage, an assigned plan or an anchor keeps its room. */
-  checkRoom({ quota, key }: UsageItem): Rejection | null {
+  /** Dates a subscription. Its item has today as its anchor, and the month that starts today as its only window. */
+  prepareMonth({ quota, key, plan }: KeySubscribe): UsageItem | Rejection {
+    const item = this.prepare({ quota, key, cost: 1 }, 0)
+    if ('code' in item) return item
+    const { timeZone = DEFAULT_TIME_ZONE } = this.#replica.state.quotaSpec(quota)!
+    const anchor = dayOfMonth(timeZone, item.atMs)
+    return { ...item, plan, anchor, windows: [windowAt('month', timeZone, anchor, item.atMs)] }
+  }
+
+  /** Why the item's usage cannot be recorded now. */
+  checkRoom(item: UsageItem): Rejection | null {
+    return limitReached(this.#replica.usageRejection(() => this.#isNewKey(item)))
+  }
+
+  /** Like `checkRoom`, for a grant, which may use the reserve above the budget. */
+  checkReserve(item: UsageItem): Rejection | null {
+    return this.#isNewKey(item) ? limitReached(this.#replica.usageReserveRejection()) : null
+  }
+
+  /** A key that has usage, an assigned plan or an anchor keeps its room. */
+  #isNewKey({ quota, key }: UsageItem): boolean {
     const { state } = this.#replica
-    const message = this.#replica.usageRejection(
-      () => !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null,
-    )
-    return message === null ? null : { code: 'LIMIT_REACHED', message }
+    return !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null
   }
 
   /** `done` may be called during this call. Its replies are flushed afterward. */
-  submit(command: UsageTake | UsageAdjust | UsageReverse, deadlineMs: number, done: Done): void {
+  submit(command: UsageTake | UsageAdjust | UsageReverse | UsageSubscribe, deadlineMs: number, done: Done): void {
     if (this.#inFlight.current.size >= L.usageCommandsMax) {
       done(LOG_FULL)
       return

@@ -87,6 +87,10 @@ function addsRows(state: AppliedState, command: GrowingCommand): boolean {
       return command.plan !== null && state.keyPlan(command.name, command.key) === null
     case OP.keyAnchorSet:
       return command.anchor !== null && state.keyAnchor(command.name, command.key) === null
+    case OP.usageSubscribe: {
+      const { quota, key, plan } = command.item
+      return state.keyAnchor(quota, key) === null || (plan !== null && state.keyPlan(quota, key) === null)
+    }
     case OP.usageTake:
     case OP.usageAdjust:
     case OP.usageReverse:

@@ -8,10 +8,14 @@ import type { ReplicaDeps, ReplicaOptions } from '../options.js'
 import { STATE_BUDGET } from './state-budget.js'
 
 const MIB = 1_048_576
+const mib = (size: number): string => `${(size / MIB).toFixed(1)} MiB`
 
 export const USAGE_BUDGET = {
   /** The default, as a fraction of the state's budget. */
   stateShare: 1 / 4,
+  /** Grants and subscriptions may exceed the budget by this fraction, so that a flood of keys does not stop payments. */
+  reserveShare: 1 / 2,
+  reserveBytesMin: MIB,
   /** While there is usage, an idle leader appends an entry at this interval. */
   idleSweepMs: 60_000,
 } as const
@@ -52,11 +56,22 @@ export class UsageBudget {
     if (this.#deps.log.usageSpaceLow === true) return ETCD_HALF_FULL
     const { keys, bytes } = this.#deps.machine.current.usageSize
     if (bytes < this.#bytes || !isNewKey()) return null
-    const mib = (size: number): string => `${(size / MIB).toFixed(1)} MiB`
     return (
       `the usage of allowances has reached its memory budget (${mib(bytes)} of ${mib(this.#bytes)}: ${keys} keys), ` +
       'so new keys are rejected; nothing was executed. Give every member a larger heap (--max-old-space-size) or ' +
       '--usage-bytes, or assign the key a plan'
+    )
+  }
+
+  /** See `Replica.usageReserveRejection`. */
+  reserveRejection(): string | null {
+    const { keys, bytes } = this.#deps.machine.current.usageSize
+    const bytesMax = this.#bytes + Math.max(this.#bytes * USAGE_BUDGET.reserveShare, USAGE_BUDGET.reserveBytesMin)
+    if (bytes < bytesMax) return null
+    return (
+      `the usage of allowances has filled its memory budget and the reserve above it (${mib(bytes)} of ` +
+      `${mib(bytesMax)}: ${keys} keys), so subscriptions and grants to new keys are rejected; nothing was executed. ` +
+      'Give every member a larger heap (--max-old-space-size) or --usage-bytes'
     )
   }
 

@@ -16,6 +16,7 @@ const under = (plan: string | null, used: number, reserved = 0, cleared = 0, cle
   reserved,
   cleared,
   clearedReserved,
+  billable: used - reserved + cleared - clearedReserved,
 })
 
 const cluster = await startCluster(3)
@@ -67,6 +68,33 @@ t.test('a write shows what is stored: kept allowances, and no stand-in for a rat
     [{ ...perMonth(1), perKey: false }, /perKey/],
   ] as const)
     t.match(await api('PUT', '', { perKey: true, ...invalid }), { status: 400, body: { detail } })
+})
+
+t.test('a subscription starts a month once, through any member, and is in the history', async (t) => {
+  const { name, api } = await start({ ...perMonth(5), plans: { pro: perMonth(9) } })
+  const pay = (id: string, plan: string | null, app = follower!) =>
+    api('POST', '/keys/k/subscribe', { plan }, { 'idempotency-key': id }, app)
+  const { body } = await pay('a', 'pro')
+  t.match(body, { key: 'k', plan: 'pro', anchor: 1, endMs: Date.parse('2026-02-01'), replayed: false })
+  t.same((await pay('a', 'pro', leader!)).body, { ...body, replayed: true })
+  t.same((await api('POST', '/keys/k/subscribe', { plan: 'pro' })).body, { ...body, replayed: true })
+  t.match((await api('GET', '/keys/k')).body, {
+    remaining: 9,
+    usage: [{ start: new Date(body.startMs).toISOString() }],
+  })
+  t.match([await pay('a', null), await pay('b', 'pro')], [{ status: 422 }, { body: { replayed: false } }])
+  const { events } = (await api('GET', `/v1/history?name=${name}`)).body
+  t.match(events.slice(1), [
+    { change: { kind: 'plan', from: null, to: 'pro' } },
+    { change: { kind: 'anchor', from: null, to: 1 } },
+    { change: { kind: 'anchor', from: 1, to: 1 } },
+  ])
+  for (const invalid of [{}, { plan: '' }, { plan: 'gold' }, { plan: 'pro', anchor: 3 }])
+    t.equal((await api('POST', '/keys/k/subscribe', invalid)).status, 400, JSON.stringify(invalid))
+  await api('PUT', '', { perKey: true, allowances: [{ tokens: 1, per: 'day' }] })
+  t.match(await pay('c', null), { status: 400, body: { detail: /has no allowance per month/ } })
+  await api('DELETE', '')
+  t.equal((await pay('c', null)).status, 404)
 })
 
 t.test('responses and headers show each limit, and which one ran out', async (t) => {

@@ -331,6 +331,7 @@ t.test('the OpenAPI document describes all quota routes', async (t) => {
     '/v1/quotas/{name}/assignments': 'get,post',
     '/v1/quotas/{name}/keys/{key}/anchor': 'delete,put',
     '/v1/quotas/{name}/keys/{key}/grant': 'post',
+    '/v1/quotas/{name}/keys/{key}/subscribe': 'post',
     '/v1/quotas/{name}/keys/{key}/reset': 'post',
     '/v1/quotas/{name}/settle': 'post',
     '/v1/quotas/{name}/pause': 'delete,put',

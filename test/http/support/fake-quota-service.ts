@@ -51,6 +51,9 @@ export class FakeQuotaService implements QuotaService {
   grant(): void {
     throw new Error('unexpected grant')
   }
+  subscribe(): void {
+    throw new Error('unexpected subscribe')
+  }
   abandon: QuotaService['abandon'] = () => {}
   assignments: QuotaService['assignments'] = () => ({ assignments: [], next: null, plansLeft: 0, anchorsLeft: 0 })
   usage: QuotaService['usage'] = () => ({ usage: [], next: null })

@@ -57,6 +57,7 @@ function pageOf<Row>(all: ReadonlyMap<string, Row>, { prefix, after, limit }: Qu
 
 export class FakeReplica implements Replica {
   readonly dateMs = (): number => Date.now()
+  readonly usageReserveRejection = (): null => null
   readonly usageRejection = (): null => null
   readonly state = new FakeState()
   readonly submitted: Submitted[] = []

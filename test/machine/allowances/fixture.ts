@@ -18,6 +18,7 @@ import {
   type UsageItem,
   type UsageOutcome,
   type UsageReverse,
+  type UsageSubscribe,
   type UsageTake,
   wallMs,
 } from '@leasehold/protocol'
@@ -58,6 +59,13 @@ export function reverse({ principal, id, check, attempt, items, estimate = false
 
 export function adjust(kind: UsageAdjust['kind'], item: UsageItem, more: Partial<UsageAdjust> = {}): UsageAdjust {
   return { op: OP.usageAdjust, ...COMMON, kind, per: null, takenAtMs: 0, item, ...more }
+}
+
+/** Subscribes the item's key to its plan, in UTC. */
+export function subscribe(dated: UsageItem, id: number): UsageSubscribe {
+  const anchor = 1 + Math.floor((dated.atMs % MONTH_MS) / 500)
+  const item = { ...dated, anchor, windows: [windowAt('month', dated.atMs, 'UTC', anchor)] }
+  return { op: OP.usageSubscribe, principal: 'operator', id, hasIdempotencyKey: true, hasRoom: true, item }
 }
 
 export function setAnchor(name: string, key: string, anchor: number | null): KeyAnchorSet {
@@ -106,7 +114,7 @@ export class AllowanceFixture extends QuotaFixture {
     return itemOf(this.machine, 'q', key, tokens, this.dateMs)
   }
 
-  outcome(command: UsageTake | UsageAdjust | UsageReverse): UsageOutcome {
+  outcome(command: UsageTake | UsageAdjust | UsageReverse | UsageSubscribe): UsageOutcome {
     const { code, fields } = this.do(command)
     if (code !== OK) throw new Error(`the command was rejected: ${fields[0]}`)
     return USAGE_OUTCOME.decode(fields)

@@ -4,12 +4,13 @@
  *
  * A take is left unsettled if one of the exceptions in docs/concepts/guarantees.md applies to it (see `#isExact`).
  */
-import { deepStrictEqual } from 'node:assert'
+import { deepStrictEqual, ok } from 'node:assert'
 import {
   OP,
   PERIODS,
   type Period,
   type PlanUsage,
+  SUBSCRIPTION_FORMAT,
   USAGE_RECORD_FORMAT,
   type UsageItem,
   type UsageTake,
@@ -17,7 +18,17 @@ import {
 import { seededDraw } from '../../support/random.js'
 import { register } from '../driver.js'
 import { remove } from '../quotas/fixture.js'
-import { AllowanceFixture, adjust, checkAmounts, itemOf, reverse, setKeyed, take } from './fixture.js'
+import {
+  AllowanceFixture,
+  adjust,
+  checkAmounts,
+  itemOf,
+  MONTH_MS,
+  reverse,
+  setKeyed,
+  subscribe,
+  take,
+} from './fixture.js'
 
 const KEYS = ['a', 'b']
 const PLANS = ['free', 'pro', 'team']
@@ -29,8 +40,10 @@ interface Account {
   readonly key: string
   readonly per: Period
   readonly startMs: number
-  readonly endMs: number
+  endMs: number
   readonly recordsPlans: boolean
+  /** The plan that was assigned when a subscription ended it. */
+  endedUnder?: string | null
   readonly lines: Line[]
 }
 
@@ -65,6 +78,10 @@ export class LedgerTrial {
   /** The chance that time stands still for a step. */
   readonly #burst: number
   readonly #assigned = new Map<string, string | null>()
+  /** The month that each key's last subscription started. */
+  readonly #subscribed = new Map<string, Account>()
+  readonly #subscribeChance: number
+  #payments = 0
   /** Those of the quota's spec, or null while it is deleted. */
   #plans: readonly string[] | null = null
   #accounts: Account[] = []
@@ -77,6 +94,7 @@ export class LedgerTrial {
     this.#skewMs = this.#pick([0, 3, SKEW_MS_MAX])
     this.#upgradeStep = this.#pick([0, 0, 40])
     this.#burst = this.#pick([0.3, 0.9])
+    this.#subscribeChance = this.#pick([0, 0.03, 0.15])
     this.#cluster = new AllowanceFixture({ usagePlanChangesMax: this.#changesMax }, ['n1'], USAGE_RECORD_FORMAT - 1)
     this.#deploy()
   }
@@ -85,7 +103,7 @@ export class LedgerTrial {
     const cluster = this.#cluster
     for (let step = 0; step < STEPS; step++) {
       if (step === this.#upgradeStep) {
-        cluster.do(register('n1', undefined, USAGE_RECORD_FORMAT))
+        cluster.do(register('n1', undefined, SUBSCRIPTION_FORMAT))
         this.#isRecording = true
       }
       const untilNextSecondMs = 1_000 - (cluster.dateMs % 1_000)
@@ -112,7 +130,9 @@ export class LedgerTrial {
     else if (kind < 0.51 && this.#isRecording) {
       this.#cluster.do({ ...remove('q'), keepUsage: true })
       this.#plans = null
-    } else this.#take(key)
+    } else if (this.#isRecording && this.#chance(this.#subscribeChance))
+      this.#subscribe(key, this.#pick([null, ...this.#plans]))
+    else this.#take(key)
   }
 
   #deploy(): void {
@@ -128,6 +148,24 @@ export class LedgerTrial {
     this.#assigned.set(key, plan)
   }
 
+  /** Only the instant of the cut comes from the machine. */
+  #subscribe(key: string, plan: string | null): void {
+    const command = subscribe({ ...this.#item(key, 0), plan }, ++this.#payments)
+    const { atMs, windows } = command.item
+    const { startMs } = this.#cluster.outcome(command).month!
+    ok(atMs <= startMs && startMs <= this.#cluster.dateMs + this.#skewMs + STEPS, 'the month starts now')
+    for (const account of this.#accounts) {
+      if (account.key !== key || account.per !== 'month' || account.endMs <= startMs) continue
+      ok(account.startMs < startMs, 'no two months share a start')
+      account.endMs = startMs
+      account.endedUnder = this.#assigned.get(key) ?? null
+    }
+    const month: Account = { key, per: 'month', startMs, endMs: windows[0]!.endMs, recordsPlans: true, lines: [] }
+    this.#accounts.push(month)
+    this.#subscribed.set(key, month)
+    this.#assigned.set(key, plan)
+  }
+
   /** Dated by a member whose clock may be wrong, or some time ago. */
   #item(key: string, tokens: number): UsageItem {
     const { machine, dateMs } = this.#cluster
@@ -140,14 +178,23 @@ export class LedgerTrial {
     return this.#accounts.find((one) => one.key === key && one.per === per && one.startMs <= atMs && atMs < one.endMs)
   }
 
+  /** Whatever follows a subscription in the log belongs to its month, or to a later one. */
+  #currentAccount({ key, atMs }: UsageItem, per: Period): Account | undefined {
+    const month = this.#subscribed.get(key)
+    return per === 'month' && month !== undefined && atMs < month.endMs ? month : this.#accountAt(key, per, atMs)
+  }
+
   #take(key: string): void {
     const first = { ...this.#item(key, this.#pick([1, 5, 9])), plan: this.#pick([null, null, ...PLANS]) }
     const others = this.#chance(0.15) ? KEYS.filter((other) => other !== key) : []
-    const items = [first, ...others.map((other) => ({ ...first, key: other }))]
+    const { tokens, atMs, plan } = first
+    const items = [key, ...others].map((one) => ({ ...itemOf(this.#cluster.machine, 'q', one, tokens, atMs), plan }))
     const isReserved = this.#isRecording && this.#chance(0.6)
     const command = take(items, isReserved ? { estimate: true } : {})
     const { outcome, atMs: takenAtMs } = this.#cluster.outcome(command)
-    const endMs = Math.min(...first.windows.map((window) => window.endMs))
+    const endMs = Math.min(
+      ...items.flatMap((item) => item.windows.map((one) => (this.#currentAccount(item, one.per) ?? one).endMs)),
+    )
     const hasEnded = endMs <= this.#cluster.dateMs
     if (outcome === 'outdated' && hasEnded && this.#isRecording) return
     deepStrictEqual(outcome, 'done')
@@ -155,8 +202,8 @@ export class LedgerTrial {
       const name = this.#assigned.get(item.key) ?? item.plan
       const accounts = item.windows.map(({ per, startMs, endMs }) => {
         const opened = { key: item.key, per, startMs, endMs, recordsPlans: this.#isRecording, lines: [] }
-        if (this.#accountAt(item.key, per, item.atMs) === undefined) this.#accounts.push(opened)
-        return this.#accountAt(item.key, per, item.atMs)!
+        if (this.#currentAccount(item, per) === undefined) this.#accounts.push(opened)
+        return this.#currentAccount(item, per)!
       })
       const taken: Taken = {
         command: { ...command, items: [item] },
@@ -180,7 +227,7 @@ export class LedgerTrial {
     const only = this.#pick([null, null, ...item.windows.map(({ per }) => per)])
     this.#cluster.do(adjust('reset', item, { per: only }))
     for (const { per } of item.windows.filter((window) => window.per === (only ?? window.per)))
-      for (const line of this.#accountAt(key, per, item.atMs)?.lines ?? []) {
+      for (const line of this.#currentAccount(item, per)?.lines ?? []) {
         // Older formats did not store the dates of takes, so a reset has only its own.
         if (!line.taken.isRecorded && line.taken.takenAtMs > item.atMs) line.taken.isMisdated = true
         line.isCleared = true
@@ -229,8 +276,8 @@ export class LedgerTrial {
     this.settles++
   }
 
-  #plansOf({ key, recordsPlans, lines }: Account): PlanUsage[] {
-    const planOf = ({ taken }: Line) => (recordsPlans ? taken.plan : (this.#assigned.get(key) ?? null))
+  #plansOf({ key, recordsPlans, lines, endedUnder = this.#assigned.get(key) ?? null }: Account): PlanUsage[] {
+    const planOf = ({ taken }: Line) => (recordsPlans ? taken.plan : endedUnder)
     const plans = [...new Set(lines.map(planOf))].map((plan) => {
       const sum = (isCleared: boolean, onlyReserved: boolean) =>
         lines
@@ -245,9 +292,10 @@ export class LedgerTrial {
   /** Compares every window that cannot have been dropped yet. */
   #compare(): void {
     const { machine, dateMs } = this.#cluster
-    const isKept = ({ startMs, endMs }: Pick<Account, 'startMs' | 'endMs'>) =>
-      dateMs + SKEW_MS_MAX < endMs + (endMs - startMs)
-    const nameOf = ({ key, per, startMs }: Pick<Account, 'key' | 'per' | 'startMs'>) => `${key} ${per} ${startMs}`
+    const isKept = ({ per, startMs, endMs }: Pick<Account, 'per' | 'startMs' | 'endMs'>) =>
+      dateMs + SKEW_MS_MAX < endMs + (per === 'month' ? MONTH_MS : endMs - startMs)
+    const nameOf = ({ key, per, startMs, endMs }: Pick<Account, 'key' | 'per' | 'startMs' | 'endMs'>) =>
+      `${key} ${per} ${startMs} ${endMs}`
     const query = { window: 'current', per: null, after: null, limit: 100, endedSinceMs: 0, atMs: 2 * dateMs } as const
     const rows = machine.listUsage('q', query).usage.filter(isKept)
     for (const row of rows) checkAmounts(row)

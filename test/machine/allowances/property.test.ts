@@ -5,7 +5,7 @@ import { checkHistories } from './trial.js'
 
 t.test('allowances match the naive model, across restarts and replays', async (t) => checkHistories(t, scaled(25, 3)))
 
-t.test('each settle corrects the plan of its take, on its side of every reset', async (t) => {
+t.test('each settle corrects the plan of its take, on its side of every reset and subscription', async (t) => {
   const count = scaled(40, 12)
   let settles = 0
   checkHistories(t, count, (seed) => {

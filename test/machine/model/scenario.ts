@@ -241,6 +241,8 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   usageRequestsMax: fc.constant(64),
   usageWindowsPerPeriodMax: fc.constant(3),
   usageMonthsMax: fc.constant(6),
+  subscriptionMonthsMax: fc.constant(3),
+  subscriptionLeadMs: fc.constant(500),
   usageKeptMs: fc.constant(3_000),
   usagePlansMax: fc.constant(2),
   usagePlanChangesMax: fc.constant(2),
