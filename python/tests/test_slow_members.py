@@ -33,7 +33,7 @@ class SimulatedCluster:
         self.readers.sort(key=lambda reader: reader[0])
         return True
 
-    async def open(self, runtime, endpoint, _context, _name, deadline):
+    async def open(self, runtime, endpoint, _context, _name, deadline, _adopt):
         if endpoint.host == self.stopped:
             raise NetworkError
         await spend(runtime, self.handshake, deadline)

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 from ._config import Endpoint
 from ._failures import DeadlineError, NetworkError, is_io_failure
-from ._runtime import Runtime
+from ._runtime import Runtime, run
 
 T = TypeVar("T")
 
@@ -49,7 +49,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class Connection:
-    """Used by one call at a time. Every failure is an OSError, after which only `late_response` and `close` work."""
+    """Used by one call at a time. Every failure is an OSError, after which only `late_*` and `close` work."""
 
     def __init__(self, runtime: Runtime, address: tuple[socket.AddressFamily, Any]) -> None:
         self.runtime = runtime
@@ -61,13 +61,21 @@ class Connection:
         self._buffer = bytearray()
         self._deadline = 0.0
         self._idle_until = 0.0
+        self._used = False
         self.address: tuple[socket.AddressFamily, Any] = address
         _connections.add(self)
 
     @classmethod
     async def open(
-        cls, runtime: Runtime, endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None, deadline: float
+        cls,
+        runtime: Runtime,
+        endpoint: Endpoint,
+        context: ssl.SSLContext | None,
+        name: str | None,
+        deadline: float,
+        adopt: Callable[[Connection], bool] | None,
     ) -> Connection:
+        """A connection that times out is closed, unless `adopt` returns true. Its new owner calls `late_handshake`."""
         await endpoint.resolve(runtime, (deadline - runtime.now()) / 2)
         addresses = endpoint.addresses
         for index, address in enumerate(addresses):
@@ -75,11 +83,14 @@ class Connection:
             try:
                 connection = cls(runtime, address)
                 connection._deadline = deadline
-                await connection._connect(context if endpoint.tls else None, name or endpoint.host)
+                if endpoint.tls and context is not None:
+                    buffers = connection._incoming, connection._outgoing
+                    connection._tls = context.wrap_bio(*buffers, server_hostname=name or endpoint.host)
+                await connection._connect()
                 await connection._check_not_closed()
                 return connection
             except BaseException as error:
-                if connection is not None:
+                if connection is not None and not (adopt and isinstance(error, DeadlineError) and adopt(connection)):
                     connection.close()
                 if not isinstance(error, OSError) or not is_io_failure(error):
                     raise
@@ -87,6 +98,12 @@ class Connection:
                 if index == len(addresses) - 1 or runtime.now() >= deadline:
                     raise
         raise NetworkError("the name has no address")
+
+    def late_handshake(self, wait: float) -> None:
+        """After `open` has timed out, blocks for up to `wait` to complete the handshake."""
+        self.runtime, self._deadline = Runtime(), time.monotonic() + wait
+        run(self._connect())
+        self._idle_until = time.monotonic() + _IDLE_MAX
 
     def close(self) -> None:
         self._idle_until = 0.0
@@ -96,6 +113,9 @@ class Connection:
         """Whether it was used recently, and the peer has neither closed it nor sent anything since."""
         try:
             if time.monotonic() < self._idle_until and not self._incoming.pending:
+                if not self._used:  # TLS 1.3 session tickets arrive after the handshake.
+                    run(self._check_not_closed())
+                    return not self._buffer
                 self._socket.recv(1)
         except OSError as error:
             if not is_io_failure(error):
@@ -105,7 +125,7 @@ class Connection:
 
     async def exchange(self, request: bytes, deadline: float) -> tuple[int, dict[str, str], bytes]:
         """Sends a request, and returns the status, headers (in lower case) and body of the response."""
-        self._deadline, self._idle_until = deadline, 0.0
+        self._deadline, self._idle_until, self._used = deadline, 0.0, True
         if self._tls is None:
             await self._send(request)
         else:
@@ -149,15 +169,16 @@ class Connection:
             self._idle_until = time.monotonic() + _IDLE_MAX
         return status, headers, bytes(body)
 
-    async def _connect(self, context: ssl.SSLContext | None, name: str) -> None:
+    async def _connect(self) -> None:
+        """After a timeout, another call resumes it."""
+
         def connect(address: tuple[str, int]) -> None:
             code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or self._socket.connect_ex(address)
             if code not in (0, errno.EISCONN):
                 raise OSError(code, os.strerror(code))  # A BlockingIOError while it is in progress.
 
         await self._when_ready(connect, self.address[1], write=True)
-        if context is not None:
-            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        if self._tls is not None:
             await self._through_tls(self._tls.do_handshake)
 
     async def _check_not_closed(self) -> None:

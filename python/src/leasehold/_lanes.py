@@ -21,6 +21,7 @@ from ._runtime import Wakeup, lock
 from ._timers import Workers
 
 _FILES_MAX = 16384
+_HANDSHAKES_MAX = 16
 _POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
 _POLLS_PER_SECOND = 50
 _FIRST_POLL = 0.05
@@ -68,6 +69,8 @@ class Lanes:
         self.waiting, self.joining, self.rotating = Lane(8 * unit), Lane(unit), Lane(unit)
         self.late, self.late_readers = Lane(unit), Workers(unit)
         """Connections that stay open for a late response, and the threads that read those of renewals."""
+        self.handshakes = Lane(min(_HANDSHAKES_MAX, max(1, unit // 2)))
+        """Connections whose call has timed out, and whose handshake a thread completes."""
         self.renewers, self.checkers = Workers(unit), Workers(unit)
         """The threads for `renew_for` and for the loss signal. More would only wait for a connection."""
         self._by_target: dict[Hashable, Lane] = {}

@@ -105,6 +105,7 @@ class TakeRequest:
         self._call = Call("POST", last.path, body, headers, last.expect, observer=self._observer, **options)
         self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
         self._call.current_headers = last.current_headers
+        self._call.separate_handshake = True
         return self._call
 
     def _drops_estimate(self, reply: Reply) -> bool:

@@ -11,6 +11,7 @@ import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Literal, Protocol
 
 from ._clock import Clock
@@ -22,6 +23,7 @@ from ._refunds import Refunds
 from ._runtime import Runtime, Wakeup, lock, run
 from ._sequences import Sequences, sequences_of
 from ._stalls import StallMeter
+from ._timers import spawn
 from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
@@ -84,6 +86,9 @@ class Call:
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
     connect_patience: float = 0.0
     """The least that an attempt waits for a new connection with its TLS handshake."""
+    separate_handshake: bool = False
+    """For a timeout that may cover only one round trip. The first handshake to complete does not count against it, and
+    one that it cuts short is completed in a thread, for a later call. Nothing has been sent on such a connection."""
     renewal: bool = False
     """A renewal or a claim, which queues behind no other kind of request."""
     background: bool = False
@@ -190,6 +195,10 @@ class _Sending:
     unanswered: list[_Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
+    connected: bool = False
+    """An attempt has opened a connection."""
+    handshake_cut_short: bool = False
+    """The deadline has passed during a `separate_handshake`, so the member may only be far away."""
     retried_at: float | None = None
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
     cuts: int = 0
@@ -223,6 +232,7 @@ class _ProcessState:
         self.runtime = runtime
         self.endpoints = jitter.sample(endpoints, len(endpoints))  # The first is in use; failed ones go last.
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
+        self.answered_at = dict.fromkeys(endpoints, -math.inf)  # The last response below 500, or late handshake.
         self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
         self.lanes = Lanes()
         self.refunds = Refunds(len(endpoints))
@@ -231,6 +241,16 @@ class _ProcessState:
         self.last_retry = -math.inf
         self.write_patience = 0.0  # How long a logged call waits for a member. It follows how long the last one took.
         self.connect_patience = 0.0  # The same for a connection with its TLS handshake.
+
+    def demote(self, endpoint: Endpoint) -> None:
+        with lock():
+            self.endpoints = sorted(self.endpoints, key=lambda one: one is endpoint)
+
+    def fail_over(self, endpoint: Endpoint, stopping: bool = False) -> None:
+        with lock():
+            self.demote(endpoint)
+            while (stopping or self.endpoints[0] is not endpoint) and self.idle[endpoint]:
+                self.idle[endpoint].pop().close()
 
 
 class Transport:
@@ -423,15 +443,14 @@ class Transport:
                 return late
             if error.code in _FAILOVER:
                 failed[endpoint] = error.code
-                with lock():
-                    state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
-                    leaves = state.endpoints[0] is not endpoint or error.code == "SHUTTING_DOWN"
-                    while leaves and state.idle[endpoint]:
-                        state.idle[endpoint].pop().close()
+                if not sending.handshake_cut_short:
+                    state.fail_over(endpoint, stopping=error.code == "SHUTTING_DOWN")
+                elif state.answered_at[endpoint] < attempted_at:
+                    state.demote(endpoint)
             # An attempt that the deadline cuts short is no sign of an outage, on which the caller may fail open.
             if refusal is not None and sending.timed_out and sending.runtime.now() >= sending.deadline:
                 error = refusal
-            refusal = error if error.code == "LIMIT_REACHED" else None
+            refusal = error if error.code in ("LIMIT_REACHED", "OVERLOADED") else None
             if call.observer is not None:
                 call.observer.failed(error, attempted_at if sending.timed_out else time.monotonic())
             some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
@@ -562,7 +581,7 @@ class Transport:
             one.close(sending.lanes)
 
     async def _attempt(self, sending: _Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
-        call, wait, deadline, sent = sending.call, sending.wait, sending.deadline, None
+        call, wait, sent = sending.call, sending.wait, None
         try:
             if wait is not None:
                 poll = sending.lanes.poll_seconds(sending.lane)
@@ -581,7 +600,7 @@ class Transport:
                 call.headers.update(call.current_headers())
             if call.current_fields is not None:
                 call.body = {**(call.body or {}), **call.current_fields()}
-            now = sending.runtime.now()
+            now, deadline = sending.runtime.now(), sending.deadline
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, now + patience) if call.repeatable or wait else deadline
             if call.attempts is not None:
@@ -593,14 +612,12 @@ class Transport:
             earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
             reply = self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier)
             with lock():
-                if reply.status < 500:
-                    sending.lane.answered_at = time.monotonic()
                 state = self._state
-                idle = state.idle[endpoint]
-                room = len(idle) < _IDLE_CONNECTIONS_MAX or len(idle) < sending.lanes.queued
-                if room and not self._closed and endpoint is state.endpoints[0]:
+                if reply.status < 500:
+                    sending.lane.answered_at = state.answered_at[endpoint] = time.monotonic()
+                if self._may_keep_idle(state, endpoint):
                     sending.connection = None
-                    idle.append(connection)
+                    state.idle[endpoint].append(connection)
             return reply
         except OSError as error:
             if not is_io_failure(error):
@@ -630,15 +647,55 @@ class Transport:
                 connection.close()
         state, started = self._state, runtime.now()
         until = min(sending.deadline, started + max(patience, sending.call.connect_patience, state.connect_patience))
+        outlives = sending.call.separate_handshake and until == sending.deadline
+        adopt = partial(self._adopt_handshake, state, endpoint, time.monotonic()) if outlives else None
         try:
             context = self._secrets.context
-            sending.connection = await Connection.open(runtime, endpoint, context, self._server_name, until)
+            sending.connection = await Connection.open(runtime, endpoint, context, self._server_name, until, adopt)
         except DeadlineError:
+            sending.handshake_cut_short = outlives and runtime.now() >= until
             # Handshakes may be slow at every member. Trying each for as long would use up the timeout.
             state.connect_patience = min(_CONNECT_PATIENCE_MAX, max(state.connect_patience, 2 * (until - started)))
             raise
-        state.connect_patience = min(_CONNECT_PATIENCE_MAX, 2 * (runtime.now() - started))
+        took = runtime.now() - started
+        state.connect_patience = min(_CONNECT_PATIENCE_MAX, 2 * took)
+        if sending.call.separate_handshake and not sending.connected:
+            sending.deadline += took  # With sparse traffic, no connection lasts from one call to the next.
+        sending.connected = True
         return sending.connection
+
+    def _may_keep_idle(self, state: _ProcessState, endpoint: Endpoint) -> bool:
+        count = len(state.idle[endpoint])
+        room = count < _IDLE_CONNECTIONS_MAX or count < state.lanes.queued
+        return room and not self._closed and endpoint is state.endpoints[0]
+
+    def _adopt_handshake(self, state: _ProcessState, endpoint: Endpoint, since: float, connection: Connection) -> bool:
+        """Completes a handshake in a thread, and keeps the connection. Returns False if there is no room for that."""
+        lane, place = state.lanes.handshakes, Wakeup()
+
+        def complete() -> None:
+            kept = False
+            try:
+                connection.late_handshake(_CONNECT_PATIENCE_MAX)
+                with lock():
+                    if max(state.answered_at.values()) < since:  # No other member has proved faster.
+                        state.endpoints = sorted(state.endpoints, key=lambda one: one is not endpoint)
+                    state.answered_at[endpoint] = time.monotonic()
+                    if kept := self._may_keep_idle(state, endpoint):
+                        state.idle[endpoint].append(connection)
+            except OSError as error:
+                if not is_io_failure(error):
+                    raise
+                state.fail_over(endpoint)
+            finally:
+                if not kept:
+                    connection.close()
+                lane.leave(place)
+
+        with lock():
+            if adopted := lane.has_room and spawn(complete):
+                lane.enter(place)
+            return adopted
 
     def _keep_for_late_response(self, sending: _Sending, one: _Unanswered) -> None:
         lanes, late = sending.lanes, sending.lanes.late
