@@ -24,8 +24,9 @@ from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
 from ._breaker import CircuitBreaker
-from ._options import RateLimitOptions, check_options, to_cost
-from ._request import NO_KEY, Request, TrustedProxies, address_key, to_key
+from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
+from ._outage import FORBIDDEN, Policy, choice_for
+from ._request import NO_KEY, Request, RequestHeaders, TrustedProxies, address_key, to_key
 
 Headers = list[tuple[str, str]]
 
@@ -45,13 +46,11 @@ _CAUSES = {
     "WRONG_CLUSTER": "this service's endpoints belong to another cluster",
     "CLOSED": "this service's client is closed",
 }
-_FORBIDDEN = {"FORBIDDEN", "UNAUTHENTICATED"}
-# Failing open on these would disable the limit for good, or let a flood of requests disable it.
-_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED"}
 _NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
 _EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
 _WARNINGS_MAX = 100
+_KEYLESS_TO_WARN = 100
 _FAILED = object()
 
 
@@ -104,21 +103,28 @@ class Limiter:
         self.wait = check_seconds(options["wait"], "wait")
         self._timeout = check_seconds(options["timeout"], "timeout", 0.001, 3600)
         self._breaker = CircuitBreaker(self._timeout)
-        self._fails_open = options["when_unavailable"] == "allow"
+        self._policy: Policy = "unknown"
         self._read_setting_at = -math.inf if options["when_unavailable"] is None else math.inf
         self._warned: set[str] = set()
+        self._keyless_until_warning: float = _KEYLESS_TO_WARN
+        for warning in ineffective_options(options):
+            self._warn(warning)
 
     def request(
         self, method: str, path: str, headers: Mapping[str, str], peer: str | None, raw: MutableMapping[str, Any]
     ) -> Request:
         client = self._proxies.client_of(peer, headers.get("x-forwarded-for"))
-        return Request(method, path, headers, address_key(client, self._options["ipv6_prefix"]), raw)
+        return Request(method, path, RequestHeaders(headers), address_key(client, self._options["ipv6_prefix"]), raw)
 
     async def evaluate(self, request: Request) -> Take | Passed | Rejected:
         """Runs the callbacks. Returns what to charge, or the verdict if the cluster is not needed."""
         options = self._options
-        if options["skip"] is not None and await self._call(options["skip"], request) is True:
-            return Passed()
+        if options["skip"] is not None:
+            if (skip := await self._call(options["skip"], request)) is True:
+                return Passed()
+            # Skipping on any true value would lift the limit for a callback that returns, say, a header.
+            if await self._call_or_warn("skip", bool, skip):
+                self._warn_of_result("skip", skip, "the request is counted; return True to skip it")
         cost = to_cost(await self._call(options["cost"], request) if callable(options["cost"]) else options["cost"])
         if cost == 0:
             return Passed()
@@ -131,6 +137,7 @@ class Limiter:
                 raise
             self._warn(f"key raised {error!r:.200}")
             key = None
+        self._count_keyless(key)
         if key is None and options["without_key"] == "pass":
             return Passed()
         if key is None and options["without_key"] == "refuse":
@@ -140,7 +147,16 @@ class Limiter:
         plan = await self._call_or_warn("plan", options["plan"], request, failed=_FAILED)
         if plan is _FAILED:
             return _TakeWithoutPlan(cost, key or NO_KEY, None)
+        if not (isinstance(plan, str) or plan is None or plan is False):
+            self._warn_of_result("plan", plan, "no plan is used; return the plan's name as a str")
         return Take(cost, key or NO_KEY, plan if isinstance(plan, str) and plan else None)
+
+    def _count_keyless(self, key: str | None) -> None:
+        self._keyless_until_warning = self._keyless_until_warning - 1 if key is None else math.inf
+        if self._keyless_until_warning <= 0:
+            self._warn(
+                f"none of the first {_KEYLESS_TO_WARN} requests had a key; check what the key option reads", "key"
+            )
 
     async def charge(self, take: Take) -> Passed | Rejected:
         probing, started = self._breaker.open, time.monotonic()
@@ -162,6 +178,9 @@ class Limiter:
         except BaseException:
             refund(self._quota._transport, [(self._quota.name, sent)], admission)
             raise
+        if admission._failed_open and self._options["when_unavailable"] == "deny":
+            text = "a member without a quorum admits requests despite when_unavailable, because the quota fails open"
+            self._warn(f'{text}; set its whenUnavailable to "deny"', "when_unavailable")
         name, reason, headers = self._quota.name, admission.reason, admission.headers
         if take.key is None:
             # As in Node.js, a shared quota shows only when to retry: its tokens are not this caller's to plan with.
@@ -195,6 +214,8 @@ class Limiter:
         body = self._options["body"] if status == 429 else None
         if callable(body):
             body = await self._call_or_warn("body", body, verdict.problem, request)
+        if isinstance(body, bytes | bytearray):
+            body = body.decode(errors="replace")
         if isinstance(body, str):
             content_type, text = "text/plain; charset=utf-8", body
         elif body is not None and (encoded := await self._call_or_warn("body", json.dumps, body)):
@@ -234,18 +255,18 @@ class Limiter:
             return _rejected("QUOTA_EXCEEDED", never[0], {}, cost=int(never[1]), limit=int(never[2]))
         if (choice := self._choice_for(error.code)) == "error":
             raise error
-        self._warn(f"a request was not decided: {error if error.code in _FORBIDDEN else error.code}")
+        self._warn(f"a request was not decided: {error if error.code in FORBIDDEN else error.code}")
         return self._undecided(choice == "allow", error.code)
 
     def _choice_for(self, code: str) -> str:
-        """What to do with a request whose take has failed: "error", "deny" or "allow"."""
-        if code in ("INVALID_ARGUMENT", "TOO_LARGE"):
-            return "error"
-        if code == "QUOTA_NOT_FOUND":
-            return self._options["when_missing"]
-        if code in _FORBIDDEN and (choice := self._options["when_forbidden"]):
-            return choice
-        return "allow" if self._fails_open and code not in _NEVER_ALLOWED else "deny"
+        policy = self._policy
+        if policy == "unknown" and self._quota._transport.fails_open.get(self._quota.name):
+            policy = "allow_in_outage"
+        return choice_for(code, self._options, policy)
+
+    @property
+    def _fails_open(self) -> bool:
+        return self._choice_for("UNREACHABLE") == "allow"
 
     def _passes_despite(self, error: LeaseholdError) -> bool:
         return self._choice_for(error.code) == "allow"
@@ -256,19 +277,30 @@ class Limiter:
         return Passed() if allow else _rejected(code, detail, {"retry-after": "1"}, retryAfterMs=1000)
 
     async def _read_setting(self) -> None:
-        """Caches the quota's `whenUnavailable`, which cannot be read once it is needed."""
+        """Caches the quota's policy, which cannot be read once it is needed.
+
+        A take reports less: only what happens to its own key in an outage, and nothing from members up to 0.4.0.
+        """
         if (now := time.monotonic()) < self._read_setting_at:
             return
         self._read_setting_at = now + 1
+        transport = self._quota._transport
         try:
-            reply = await self._quota._transport.send(Call("GET", self._quota._path), self._timeout)
+            reply = await transport.send(Call("GET", self._quota._path, separate_handshake=True), self._timeout)
         except LeaseholdError:
             return
         if reply.code not in (None, "FORBIDDEN"):
             return
         self._read_setting_at = now + _SETTING_MAX_AGE
-        self._fails_open = reply.body.get("whenUnavailable") == "allow"
         if reply.code == "FORBIDDEN":
+            self._policy = "unknown"
+        elif reply.body.get("whenUnavailable") == "allow":
+            self._policy = "allow"
+        else:
+            self._policy = "allow_in_outage" if reply.body.get("shadow") else "deny"
+        if self.wait == math.inf and self._fails_open:
+            self._warn("the quota fails open, but wait=inf outlasts every outage; pass a finite wait", "wait")
+        if self._policy == "unknown" and self._quota.name not in transport.fails_open:
             self._warn("cannot read whenUnavailable, so an outage means 503; grant quota:read, or set when_unavailable")
 
     async def _call(self, callback: Callable[..., Any], *arguments: object) -> Any:
@@ -292,8 +324,12 @@ class Limiter:
             self._warn(f"{option} raised {error!r:.200}")
             return failed
 
-    def _warn(self, text: str) -> None:
-        """Logs each distinct warning once, up to a limit, so that malformed requests cannot flood the log."""
-        if text not in self._warned and len(self._warned) < _WARNINGS_MAX:
-            self._warned.add(text)
+    def _warn_of_result(self, option: str, result: object, consequence: str) -> None:
+        """Names only the type, because the value may be a secret from the request."""
+        self._warn(f"{option} returned a value of type {type(result).__name__}, so {consequence}", option)
+
+    def _warn(self, text: str, option: str | None = None) -> None:
+        """Logs once for each `option`. Without one, it logs each text once, up to a limit, since requests vary it."""
+        if (option or text) not in self._warned and (option or len(self._warned) < _WARNINGS_MAX):
+            self._warned.add(option or text)
             log.warning("rate limit %s: %s", self._quota.name, text)

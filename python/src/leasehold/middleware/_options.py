@@ -12,7 +12,7 @@ from .._takes import TOKENS_MAX, check_integer
 from ..errors import InvalidArgumentError
 from ._request import Request, RequestKey
 
-Body = str | dict[str, Any] | list[Any]
+Body = str | bytes | dict[str, Any] | list[Any]
 
 
 class RateLimitOptions(TypedDict, total=False):
@@ -23,26 +23,26 @@ class RateLimitOptions(TypedDict, total=False):
     cost: float | Callable[[Request], float | Awaitable[float]]
     """The tokens to charge. Fractions are rounded up, and 0 is free. Default: 1."""
     plan: Callable[[Request], str | Awaitable[str | None] | None] | None
-    """Selects one of the quota's plans. If it raises, or returns None or an unknown name, no plan is used.
+    """Selects one of the quota's plans. If it raises, or returns anything but the name of one, no plan is used.
 
     After it has raised, a request above the quota's own allowance gets 503 instead of 429.
     """
     skip: Callable[[Request], bool | Awaitable[bool]] | None
-    """Returns True for requests that always pass and are not counted."""
+    """Returns True for requests that always pass and are not counted. Any other true value only logs a warning."""
     without_key: Literal["share", "pass", "refuse"] | None
     """Whether requests without a key share a bucket (default), pass or get 400. If set, it applies if `key` raises."""
     wait: Duration
     """How long a request may wait for tokens. Default: 0."""
     timeout: Duration
-    """How long it waits for the cluster's decision, in addition to `wait`. Default: 0.25."""
+    """How long it waits for the cluster's decision, in addition to `wait` and to connecting. Default: 0.25."""
     when_unavailable: Literal["allow", "deny"] | None
-    """Whether a request without a decision passes or gets 503. Default: the quota's `whenUnavailable`, if known."""
+    """Whether a request without a decision passes or gets 503. Default: as the quota was last seen, or 503."""
     when_missing: Literal["error", "deny", "allow"]
     """If the quota does not exist: raise (default), respond with 503, or pass."""
     when_forbidden: Literal["error", "deny", "allow"] | None
-    """The same choices, on FORBIDDEN or UNAUTHENTICATED. Default: as in an outage."""
+    """The same choices, on FORBIDDEN or UNAUTHENTICATED. Default: `when_unavailable`, or the quota's setting."""
     body: Body | Callable[[dict[str, Any], Request], Body | Awaitable[Body]] | None
-    """Replaces the problem document of a 429, with text or JSON."""
+    """Replaces the problem document of a 429, with text (str or UTF-8 bytes) or JSON."""
     trusted_proxies: str | Sequence[str]
     """The addresses and networks, or "unix" for a Unix socket, whose X-Forwarded-For is believed. Default: none."""
     ipv6_prefix: int
@@ -92,6 +92,18 @@ def check_options(given: RateLimitOptions, blocking: bool) -> RateLimitOptions:
     if options["key"] is None and options["plan"] is not None:
         raise InvalidArgumentError("plan needs a per-key quota, but key is None; remove one of them")
     return options
+
+
+def ineffective_options(options: RateLimitOptions) -> list[str]:
+    """A warning for each checked option that has no effect in combination with the others."""
+    unused = ["without_key"] if options["key"] is None else []
+    if not any(callable(value) for value in options.values()):  # Nothing can read `request.address`.
+        unused += ["trusted_proxies", "ipv6_prefix"]
+    given = [name for name in unused if options.get(name) and options.get(name) != _DEFAULTS.get(name)]
+    warnings = [f"{name} has no effect, because key is None; remove one of them" for name in given]
+    if options["wait"] == math.inf and options["when_unavailable"] is not None:
+        warnings.append("when_unavailable has no effect in an outage, which wait=inf outlasts; pass a finite wait")
+    return warnings
 
 
 def to_cost(value: object) -> int:

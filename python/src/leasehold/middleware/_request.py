@@ -23,6 +23,32 @@ NO_KEY = "(no key)"
 _WITH_PORT = re.compile(r"\[([^\]]*)\](?::\d+)?|([\d.]+):\d+")
 
 
+class RequestHeaders(dict[str, str]):
+    """A dict with lowercase names, whose lookups ignore case. A name that a callback adds keeps its spelling."""
+
+    def _stored(self, name: Any) -> Any:
+        is_alias = isinstance(name, str) and not super().__contains__(name) and super().__contains__(name.lower())
+        return name.lower() if is_alias else name
+
+    def __getitem__(self, name: str) -> str:
+        return super().__getitem__(self._stored(name))
+
+    def __contains__(self, name: object) -> bool:
+        return super().__contains__(self._stored(name))
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return super().get(self._stored(name), default)
+
+    def pop(self, name: str, *default: Any) -> Any:
+        return super().pop(self._stored(name), *default)
+
+    def setdefault(self, name: str, default: Any = None) -> Any:
+        return super().setdefault(self._stored(name), default)
+
+    def copy(self) -> RequestHeaders:
+        return RequestHeaders(self)
+
+
 @dataclass(frozen=True)
 class Request:
     """An HTTP request, without its body."""
@@ -30,7 +56,7 @@ class Request:
     method: str
     path: str
     headers: Mapping[str, str] = field(repr=False)
-    """By lowercase name. The values of a repeated header are separated by commas."""
+    """Case-insensitive, with lowercase names. The values of a repeated header are separated by commas."""
     address: str | None
     """The client's address as a key: see `address_key` and the option `trusted_proxies`."""
     raw: MutableMapping[str, Any] = field(repr=False)
@@ -42,7 +68,7 @@ def address_key(address: str | None, ipv6_prefix: int = 64) -> str | None:
 
     One client controls a whole IPv6 network, and could otherwise use a new bucket for every request.
     """
-    check_integer(ipv6_prefix, "ipv6_prefix", 1, 128)
+    ipv6_prefix = check_integer(ipv6_prefix, "ipv6_prefix", 1, 128)
     parsed = _parse_address(address)
     if not isinstance(parsed, IPv6Address):
         return None if parsed is None else str(parsed)
