@@ -29,6 +29,7 @@ import type { MetricsSource } from './observability/telemetry.js'
 import { addAuthHooks } from './request/authenticate.js'
 import { handleClientError, rejectExpectation } from './request/client-error.js'
 import { addBodyParsers } from './request/content-negotiation.js'
+import { guardDestructiveRoutes } from './request/destructive-requests.js'
 import { checkOrigin, LOOPBACK_RULES, type OriginRules } from './request/origin-check.js'
 import { checkHost, checkUrl, RouteTable } from './request/paths.js'
 import { classifyError } from './request/problem.js'
@@ -104,6 +105,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const connections = new ConnectionLimit(app.server, limits, options.intake.memory, options.telemetry)
   const table = new RouteTable(app)
   addBodyParsers(app)
+  guardDestructiveRoutes(app)
   await registerWebSockets(app, context, connections)
   addLifecycleHooks(app, context, connections, options)
   addErrorHandlers(app, context, table)

@@ -110,17 +110,6 @@ export function defaultToEmptyBody(request: { body: unknown }, _reply: unknown, 
   done()
 }
 
-/**
- * A `preValidation` hook for a route that ignores its body, and would clear more than was meant if it missed this query
- * parameter. Other fields stay ignored, because released programs may send them.
- */
-export function rejectInBody(parameter: string): (request: { body: unknown }) => Promise<void> {
-  return async ({ body }) => {
-    if (typeof body === 'object' && body !== null && parameter in body)
-      throw invalidArgument(`${parameter} is a query parameter; move it from the body to the URL, as ?${parameter}=`)
-  }
-}
-
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
 /**

@@ -21,7 +21,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App, Context } from '../context.js'
 import { dispatch, execute, sendFailure } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
-import { type RouteReply, rejectInBody, sendOk } from '../request/content-negotiation.js'
+import { type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   GrantBody,
@@ -101,7 +101,6 @@ export function keyRoutes(app: App, context: Context): void {
     '/v1/quotas/:name/keys/:key/reset',
     {
       config: { op: OP.keyChange },
-      preValidation: rejectInBody('only'),
       schema: {
         operationId: 'resetQuotaKey',
         summary: "Refill a rate-limit key's buckets, and move its usage in the current windows to cleared",

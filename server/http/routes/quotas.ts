@@ -18,7 +18,7 @@ import { ClusterQuotaActivity, NAMES_MAX, type Order } from '../dispatch/quota-a
 import { readState } from '../dispatch/read.js'
 import { specBody } from '../dispatch/result-bodies.js'
 import { sendProblem } from '../observability/request-span.js'
-import { rejectInBody, sendOk } from '../request/content-negotiation.js'
+import { sendOk } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
@@ -80,7 +80,6 @@ function writeRoutes(app: App, context: Context): void {
     '/v1/quotas/:name',
     {
       config: { op: OP.quotaDelete },
-      preValidation: rejectInBody('keepUsage'),
       schema: {
         operationId: 'deleteQuota',
         summary: 'Delete a quota',

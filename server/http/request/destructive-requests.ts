@@ -1,0 +1,50 @@
+/**
+ * Rejects what a DELETE or a reset would ignore, and so destroy more than was meant: a condition that the route lacks, and
+ * options in the body, which these routes do not read. Other fields stay ignored, because released programs may send them.
+ */
+import { findWrongOption, invalidArgument } from '@leasehold/protocol'
+import type { FastifyInstance, FastifyRequest } from 'fastify'
+
+/** The operation IDs that differ from the names in `findWrongOption`. */
+const CALLS: Readonly<Record<string, string>> = {
+  resetQuotaKey: 'resetKey',
+  revokeLease: 'revoke',
+  removeWorker: 'leave',
+  freeShard: 'free',
+  resumeQuota: 'resume',
+}
+
+/** Call it before the routes are added. */
+export function guardDestructiveRoutes(app: FastifyInstance): void {
+  app.addHook('onRoute', (route) => {
+    const { operationId = '', querystring, headers } = route.schema ?? {}
+    if (route.method !== 'DELETE' && operationId !== 'resetQuotaKey') return
+    const guard = async (request: FastifyRequest): Promise<void> => {
+      if ((request.headers['if-match'] ?? '*') !== '*' && !namesOf(headers).includes('if-match'))
+        throw invalidArgument('If-Match: this request cannot be conditional on a version')
+      checkBody(request, CALLS[operationId] ?? operationId, namesOf(querystring))
+    }
+    route.preValidation = [route.preValidation ?? [], guard].flat()
+  })
+}
+
+const namesOf = (schema: unknown): string[] => Object.keys(Object(schema).properties ?? {})
+
+function checkBody(request: FastifyRequest, call: string, parameters: readonly string[]): void {
+  const { body, headers } = request
+  if (typeof body !== 'object' || body === null || ArrayBuffer.isView(body)) return
+  const query = request.query as Readonly<Record<string, unknown>>
+  for (const [field, value] of Object.entries(body)) {
+    if (parameters.includes(field)) {
+      if (typeof value !== 'object' && String(value) === query[field]) continue
+      throw invalidArgument(`${field} is a query parameter; move it from the body to the URL, as ?${field}=`)
+    }
+    const wrong = findWrongOption(call, field, value)
+    if (wrong === null) continue
+    const rejection = (advice: string) => invalidArgument(`this request has no field ${field.slice(0, 64)}: ${advice}`)
+    if ('why' in wrong) throw rejection(wrong.why)
+    if (wrong.meant === 'ifVersion') {
+      if (headers['if-match'] === undefined) throw rejection('use the If-Match header')
+    } else if (query[wrong.meant] === undefined) throw rejection(`use ?${wrong.meant}= in the URL`)
+  }
+}

@@ -1,0 +1,46 @@
+/** A DELETE or a reset never ignores a part of the request that was meant to limit it. */
+import t from '#tap'
+import { startCluster } from '../replica/support/cluster.js'
+import { httpOf } from '../support/member.js'
+
+const RESET = '/v1/quotas/q/keys/k/reset'
+const cluster = await startCluster(1)
+await cluster.serve()
+const app = await httpOf(cluster.leader)
+
+async function send(url: string, payload: object, headers = {}): Promise<unknown> {
+  const method = url.startsWith(RESET) ? 'POST' : 'DELETE'
+  return (await cluster.until(app.inject({ method, url, payload, headers }))).json()
+}
+
+t.test('every such route rejects an unknown query parameter and a dry run', async (t) => {
+  const paths: Record<string, object> = (await cluster.until(app.inject('/openapi.json'))).json().paths
+  const urls = Object.keys(paths).filter((path) => 'delete' in paths[path]!)
+  t.ok(urls.length >= 14)
+  for (const url of [RESET, ...urls.map((path) => path.replace(/\{\w+\}/g, 'a'.repeat(16)))]) {
+    t.match(await send(`${url}?other=1`, {}), { status: 400, detail: /^unknown query parameter/ }, url)
+    t.match(await send(url, { dry_run: true }), { status: 400, detail: /no dry run/ }, url)
+  }
+})
+
+t.test('a misplaced or wrong option is rejected with the right one', async (t) => {
+  for (const [url, body, detail] of [
+    [RESET, { per: 'day' }, /use \?only=/],
+    ['/v1/quotas/q', { keep: true }, /use \?keepUsage=/],
+    ['/v1/quotas/q?keepUsage=false', { keepUsage: true }, /is a query parameter/],
+    ['/v1/quotas/q/pause', { key: 'k' }, /unblock/],
+    ['/v1/pools/p', { ifVersion: 3 }, /use the If-Match header/],
+    ['/v1/pools/p/shards/t', { worker: 'w' }, /whole shard/],
+    ['/v1/pools/p/workers/w', { token: 3 }, /is a query parameter/],
+    ['/v1/pools/p/workers/w', { keep: true }, /use \?keepPlace=/],
+    ['/v1/leases/l', { token: 3 }, /is a query parameter/],
+    ['/v1/leases/l', { holder: 'a' }, /use \?token=/],
+  ] as const)
+    t.match(await send(url, body), { status: 400, detail }, url)
+  t.match(await send('/v1/leases/l', {}, { 'if-match': '"3"' }), { status: 400, detail: /^If-Match/ })
+})
+
+t.test('a body that adds nothing to the request is ignored', async (t) => {
+  t.match(await send('/v1/leases/l?token=3', { token: 3, holder: 'a', reason: 'x' }), { code: 'LEASE_NOT_FOUND' })
+  t.match(await send('/v1/pools/p', { version: 3 }, { 'if-match': '"3"' }), { code: 'POOL_NOT_FOUND' })
+})
