@@ -1,6 +1,6 @@
 /** The full client. Each method delegates to the module that implements it. */
 
-import { checkName, checkToken, LEASE_OPS } from '@leasehold/protocol'
+import { checkName, checkToken, LEASE_OPS, type QuotaUpdate } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
 import { type Environment, systemEnvironment } from './core/environment.js'
 import { checked } from './errors.js'
@@ -33,6 +33,7 @@ import type {
   GrantOptions,
   GrantResult,
   KeyInfo,
+  QuotaChangeOptions,
   QuotaInfo,
   QuotaItem,
   QuotaListOptions,
@@ -59,9 +60,11 @@ import type {
   LeasePage,
   ListOptions,
   RevokeOptions,
+  UpdateOptions,
   WaitOptions,
   WatchOptions,
 } from './types.js'
+import { checkDestructiveOptions } from './util/destructive-options.js'
 import type { KnownOptions } from './util/unknown-options.js'
 import { history } from './watch/history.js'
 import { Watch } from './watch/watch.js'
@@ -133,7 +136,9 @@ export class Client extends LeaseClient {
    * await client.revoke('db/migrations', { token: 34 })
    * ```
    */
-  async revoke(name: string, options: RevokeOptions = {}): Promise<number | null> {
+  revoke(name: string, options?: RevokeOptions): Promise<number | null>
+  async revoke(name: string, options: RevokeOptions = {}, ...extra: unknown[]): Promise<number | null> {
+    checkDestructiveOptions('revoke', options, extra)
     const callOptions = parseCallOptions(this.#core, 'revoke', options, REVOKE_OPTIONS)
     const { token } = options
     const sent = sendRequest(this.#core, callOptions, {
@@ -266,6 +271,7 @@ export class Client extends LeaseClient {
 
   /**
    * Creates a quota or replaces its whole specification. Omitted fields get their defaults. A change never adds tokens.
+   * To change only some fields, use {@link Client.updateQuota}.
    *
    * @returns The version of the specification.
    * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent,
@@ -276,8 +282,24 @@ export class Client extends LeaseClient {
    * await client.setQuota('api', { perKey: true, bandwidths: ['60/m'], allowances: ['1000/month'] })
    * ```
    */
-  async setQuota(name: string, spec: QuotaSpecInput, options: WaitOptions = {}): Promise<number> {
+  async setQuota(name: string, spec: QuotaSpecInput, options: QuotaChangeOptions = {}): Promise<number> {
     return this.#quotas.set(name, spec, options)
+  }
+
+  /**
+   * Changes only what `update` names. A limit replaces the one with the same period, or is added. Concurrent updates of
+   * other settings are kept. It needs `quota:read` and `quota:set`, and writes nothing if nothing differs.
+   *
+   * @returns The version of the specification.
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `QUOTA_CONFLICT`, `VERSION_CHANGED` if `ifVersion` does not match or
+   * the quota keeps changing, or `UPGRADE_PENDING` if the member runs 0.5.0 or older.
+   * @example
+   * ```ts
+   * await client.updateQuota('api', { bandwidths: ['120/m'], plans: { pro: { allowances: ['50000/month'] } } })
+   * ```
+   */
+  async updateQuota(name: string, update: QuotaUpdate, options: UpdateOptions = {}): Promise<number> {
+    return this.#quotas.update(name, update, options)
   }
 
   /**
@@ -292,7 +314,9 @@ export class Client extends LeaseClient {
    * await client.deleteQuota('api', { keepUsage: true })
    * ```
    */
-  async deleteQuota(name: string, options: DeleteQuotaOptions = {}): Promise<boolean> {
+  deleteQuota(name: string, options?: DeleteQuotaOptions): Promise<boolean>
+  async deleteQuota(name: string, options: DeleteQuotaOptions = {}, ...extra: unknown[]): Promise<boolean> {
+    checkDestructiveOptions('deleteQuota', options, extra)
     return this.#quotas.delete(name, options)
   }
 
@@ -331,7 +355,9 @@ export class Client extends LeaseClient {
    * await client.resetKey('api', 'customer-42', { only: 'rates' })
    * ```
    */
-  async resetKey(name: string, key: string, options: ResetOptions = {}): Promise<KeyInfo> {
+  resetKey(name: string, key: string, options?: ResetOptions): Promise<KeyInfo>
+  async resetKey(name: string, key: string, options: ResetOptions = {}, ...extra: unknown[]): Promise<KeyInfo> {
+    checkDestructiveOptions('resetKey', options, extra)
     return this.#quotas.resetKey(name, key, options)
   }
 
@@ -339,6 +365,7 @@ export class Client extends LeaseClient {
    * Pins a key to one of the quota's `plans`, which then overrides the plan that a take names. Null removes the pin.
    */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions = {}): Promise<void> {
+    if (plan === null) checkDestructiveOptions('setKeyPlan', options)
     return this.#quotas.setKeyPlan(name, key, plan, options)
   }
 
@@ -347,15 +374,16 @@ export class Client extends LeaseClient {
    * If the key has usage in its current month, the change takes effect when that ends.
    */
   async setKeyAnchor(name: string, key: string, anchor: number | null, options: WaitOptions = {}): Promise<void> {
+    if (anchor === null) checkDestructiveOptions('setKeyAnchor', options)
     return setKeyAnchor(this.#core, name, key, anchor, options)
   }
 
   /**
    * Ends a key's current month now, and starts one under `plan`, anchored on today. The month that ended stays in the
-   * usage report under its own plan.
+   * usage report under its own plan. Later months start without a call.
    *
-   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `LIMIT_REACHED` if there is no room to store the change, or
-   * `UPGRADE_PENDING` if a member runs 0.5.0 or older.
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, `INVALID_ARGUMENT` if the quota lacks the plan or a monthly
+   * allowance, `LIMIT_REACHED` if there is no room for the change, or `UPGRADE_PENDING` if a member runs 0.5.0 or older.
    * @example
    * ```ts
    * await client.subscribe('api', 'customer-42', { plan: 'pro', idempotencyKey: 'payment-981' })
@@ -443,12 +471,29 @@ export class Client extends LeaseClient {
   }
 
   /**
+   * Changes only the fields that `update` names, like {@link Client.updateQuota}. It needs `pool:read` and `pool:set`.
+   *
+   * @returns The pool's version.
+   * @throws {@link LeaseholdError} `POOL_NOT_FOUND`, `POOL_CONFLICT`, or `VERSION_CHANGED` if `ifVersion` does not match or
+   * the pool keeps changing.
+   * @example
+   * ```ts
+   * await client.updatePool('renderers', { workersMax: 200 })
+   * ```
+   */
+  async updatePool(name: string, update: PoolInput, options: UpdateOptions = {}): Promise<number> {
+    return this.#pools.update(name, update, options)
+  }
+
+  /**
    * Deletes a pool with all its workers and shards.
    *
    * @returns False if it did not exist.
    * @throws {@link LeaseholdError} `VERSION_CHANGED` if `ifVersion` does not match.
    */
-  async deletePool(name: string, options: PoolChangeOptions = {}): Promise<boolean> {
+  deletePool(name: string, options?: PoolChangeOptions): Promise<boolean>
+  async deletePool(name: string, options: PoolChangeOptions = {}, ...extra: unknown[]): Promise<boolean> {
+    checkDestructiveOptions('deletePool', options, extra)
     return this.#pools.delete(name, options)
   }
 

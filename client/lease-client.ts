@@ -270,6 +270,10 @@ export class LeaseClient implements AsyncDisposable {
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
+    if (typeof options?.release === 'string' && options.release !== '')
+      this.#core.warn(
+        `the release option of close must be true or false; the string '${options.release}' counts as true`,
+      )
     if (this.#closed === null) {
       // Closing aborts signals, whose listeners may call this again.
       let adopt = (_: Promise<void>): void => {}

@@ -135,6 +135,15 @@ export interface WaitOptions {
   readonly criticality?: CriticalityName | undefined
 }
 
+/** Options of `updateQuota()` and `updatePool()`. */
+export interface UpdateOptions extends WaitOptions {
+  /**
+   * Applies the update only to this version, and throws `VERSION_CHANGED` otherwise.
+   * @defaultValue after a concurrent change, the update is applied to the new version
+   */
+  readonly ifVersion?: number | undefined
+}
+
 /** Options of `tryAcquire()`. */
 export interface TryAcquireOptions extends WaitOptions {
   /**

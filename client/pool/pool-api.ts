@@ -2,18 +2,21 @@
 
 import {
   checkName,
-  checkNatural,
   checkPoolSpec,
+  definedFields,
   POOL_OPS,
   type PoolRow,
+  type PoolSpec,
   poolOfFields,
+  poolSettingChanges,
   routingFields,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
-import { PAGE_OPTIONS, pageQuery, parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { PAGE_OPTIONS, pageQuery, parseCallOptions } from '../rpc/call-options.js'
+import { CHANGE_OPTIONS, conditionalUpdate, conditionOf } from '../rpc/conditional-update.js'
 import { needingUpgrade } from '../rpc/older-member.js'
-import { nullIf, sendRequest } from '../rpc/request.js'
-import type { WaitOptions } from '../types.js'
+import { nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
+import type { UpdateOptions, WaitOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import { PoolMapFile } from './map-file.js'
 import { PoolMapMirror, type PoolMirrorDeps } from './map-mirror.js'
@@ -21,7 +24,6 @@ import { Pool, type PoolDeps } from './pool.js'
 import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './types.js'
 
 const OPTIONS: KnownOptions<PoolOptions> = { file: true }
-const CHANGE_OPTIONS: KnownOptions<PoolChangeOptions> = { ...WAIT_OPTIONS, ifVersion: true }
 
 /** The most pools that a client can have open. A member allows a session the same number of subscriptions. */
 const POOLS_MAX = 64
@@ -103,9 +105,35 @@ export class PoolApi {
   async set(name: string, spec: PoolInput, options: PoolChangeOptions): Promise<number> {
     const callOptions = parseCallOptions(this.#deps, 'setPool', options, CHANGE_OPTIONS)
     const full = checked(() => checkPoolSpec(spec))
-    const args = checked(() => ({ name: checkName(name, 'name'), spec: full, ifVersion: conditionOf(options) }))
+    checked(() => checkName(name, 'name'))
+    return this.#write(name, full, conditionOf(options), callOptions)
+  }
+
+  update(name: string, update: PoolInput, options: UpdateOptions): Promise<number> {
+    return conditionalUpdate<PoolSpec>(this.#deps, options, {
+      method: 'updatePool',
+      name: checked(() => checkName(name, 'name')),
+      read: (callOptions) =>
+        sendRequest(this.#deps, callOptions, {
+          operation: POOL_OPS.poolGet,
+          args: { name },
+          ok: ({ pool }) => ({ version: pool.version, spec: poolOfFields(pool.spec, 0, pool.routing) }),
+        }),
+      apply: (stored) => updatePoolSpec(stored, definedFields(update, 'the update')),
+      differences: poolSettingChanges,
+      write: (...args) => this.#write(name, ...args),
+    })
+  }
+
+  async #write(
+    name: string,
+    spec: PoolSpec,
+    ifVersion: number | undefined,
+    callOptions: RequestOptions,
+  ): Promise<number> {
+    const args = { name, spec, ifVersion }
     const request = sendRequest(this.#deps, callOptions, { operation: POOL_OPS.poolSet, args, ...VERSION_OR_NULL })
-    return (await (routingFields(full).length > 0
+    return (await (routingFields(spec).length > 0
       ? needingUpgrade(this.#deps, 'metaBytesMax or sizedTenantsMax', request)
       : request))!
   }
@@ -143,8 +171,9 @@ async function shutDown({ calls, closing, connections }: PoolApiDeps): Promise<v
 
 const VERSION_OR_NULL = { ok: ({ version }: { version: number }) => version, error: nullIf('POOL_NOT_FOUND') }
 
-const conditionOf = ({ ifVersion }: PoolChangeOptions): number | null =>
-  ifVersion === undefined ? null : checkNatural(ifVersion, 'ifVersion')
+/** A stateless pool has no overlap limit to keep. */
+const updatePoolSpec = (stored: PoolSpec, update: PoolInput): PoolSpec =>
+  checkPoolSpec({ ...stored, ...(update.class === 'stateless' && { overlapMax: null }), ...update })
 
 function infoOf({ spec, routing, cordoned = 0, sizedTenants = 0, ...row }: PoolRow): PoolInfo {
   return { ...row, cordoned, sizedTenants, ...poolOfFields(spec, 0, routing) }

@@ -17,6 +17,7 @@ import { parseCallOptions } from '../rpc/call-options.js'
 import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
+import { checkDestructiveOptions } from '../util/destructive-options.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import { type IsolatedShard, IsolatedShardCache, type IsolatedShardCacheDeps } from './isolated-shard-cache.js'
 import type { PoolListener, PoolMapMirror } from './map-mirror.js'
@@ -131,9 +132,9 @@ export class Pool {
    * ```ts
    * const page = await pool.route('tenant-7', async (worker, { signal }) => {
    *   const response = await fetch(`${worker.meta}/render`, { signal })
-   *   if (response.status === 503) throw new Error('overloaded')
+   *   if (response.status >= 500 || response.status === 429) throw new Error(`status ${response.status}`)
    *   return response.text()
-   * })
+   * }, { attemptTimeout: '5s' })
    * ```
    */
   route<T>(tenant: string, call: RouteCall<T>, options: RouteOptions = {}): Promise<T> {
@@ -160,6 +161,7 @@ export class Pool {
    * @returns False if the tenant had no shard.
    */
   async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
+    checkDestructiveOptions('free', options)
     return this.#isolated.free(tenant, parseCallOptions(this.#deps(), 'free', options))
   }
 
@@ -184,6 +186,7 @@ export class Pool {
    * @throws {@link LeaseholdError} `WORKER_NOT_FOUND` or `POOL_NOT_FOUND`.
    */
   async uncordon(id: string, options: WaitOptions = {}): Promise<void> {
+    checkDestructiveOptions('uncordon', options)
     const args = () => ({ name: this.name, worker: checkName(id, 'id'), cordoned: false })
     await this.#change('uncordon', POOL_OPS.workerCordon, args, options)
   }
@@ -201,6 +204,7 @@ export class Pool {
    * ```
    */
   async setShardSize(tenant: string, size: number | null, options: WaitOptions = {}): Promise<void> {
+    if (size === null) checkDestructiveOptions('setShardSize', options)
     const { check } = POOL_OPS.shardSizeSet.fields.size
     const args = () => ({ name: this.name, tenant: checkTenant(tenant), size: check(size, 'size') })
     await this.#change('setShardSize', POOL_OPS.shardSizeSet, args, options)

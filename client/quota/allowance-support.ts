@@ -34,6 +34,11 @@ export const SUBSCRIPTIONS: Feature = {
   revision: SUBSCRIPTION_REVISION,
   releases: '0.6.0 or later',
 }
+export const CONDITIONS: Feature = {
+  name: 'updateQuota(), or ifVersion for a quota',
+  revision: SUBSCRIPTION_REVISION,
+  releases: '0.6.0 or later',
+}
 
 /** One of the options and methods that came with USAGE_RECORD_REVISION. */
 export const usageRecordFeature = (name: string): Feature => ({

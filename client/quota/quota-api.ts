@@ -8,21 +8,27 @@ import {
   checkQuotaSpec,
   QUOTA_OPS,
   type QuotaRow,
+  type QuotaSpec,
+  type QuotaUpdate,
   quotaOfFields,
+  quotaSettingChanges,
   shownSpec,
   TAKE,
   unitlessRateWarning,
+  updateQuotaSpec,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { CHANGE_OPTIONS, conditionalUpdate, conditionOf } from '../rpc/conditional-update.js'
 import { atMost } from '../rpc/loading-cache.js'
 import { needingUpgrade } from '../rpc/older-member.js'
-import { ignore, nullIf, sendRequest } from '../rpc/request.js'
-import type { WaitOptions } from '../types.js'
+import { ignore, nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
+import type { SleepDeps } from '../time/sleep.js'
+import type { UpdateOptions, WaitOptions } from '../types.js'
 import { type KnownOptions, type OptionWarnings, warnOnce } from '../util/unknown-options.js'
 import { billableUsageOf } from './allowance-requests.js'
-import { featureOfSpec, sendIfSupported, specForMember, usageRecordFeature } from './allowance-support.js'
+import { CONDITIONS, featureOfSpec, sendIfSupported, specForMember, usageRecordFeature } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
 import { adjustKey, keyInfoOf } from './key-adjustments.js'
 import { sendTake } from './key-requests.js'
@@ -37,6 +43,7 @@ import type {
   CheckOptions,
   DeleteQuotaOptions,
   KeyInfo,
+  QuotaChangeOptions,
   QuotaInfo,
   QuotaItem,
   QuotaListOptions,
@@ -52,17 +59,17 @@ const ADMIT_OPTIONS: KnownOptions<AdmitOptions> = { ...WAIT_OPTIONS, plan: true 
 const WAITING_ADMIT_OPTIONS: KnownOptions<WaitingAdmitOptions> = { ...ADMIT_OPTIONS, wait: true }
 const CHECK_OPTIONS: KnownOptions<CheckOptions> = { ...ADMIT_OPTIONS, cost: true }
 const RESET_OPTIONS: KnownOptions<ResetOptions> = { ...ADMIT_OPTIONS, only: true }
-const DELETE_OPTIONS: KnownOptions<DeleteQuotaOptions> = { ...WAIT_OPTIONS, keepUsage: true }
+const DELETE_OPTIONS: KnownOptions<DeleteQuotaOptions> = { ...CHANGE_OPTIONS, keepUsage: true }
 const TOP_OPTIONS: KnownOptions<TopKeysOptions> = { ...WAIT_OPTIONS, limit: true }
 
 /** The most `Quota` handles per client. Beyond that, the least recently used is closed and returns its tokens. */
 const QUOTAS_MAX = 1_000
 
 export class QuotaApi {
-  readonly #deps: QuotaDeps
+  readonly #deps: QuotaDeps & SleepDeps
   readonly #open: LRUCache<string, Quota>
 
-  constructor(deps: QuotaDeps) {
+  constructor(deps: QuotaDeps & SleepDeps) {
     this.#deps = deps
     this.#open = new LRUCache({ ...atMost(QUOTAS_MAX), dispose: (quota) => void quota.close() })
   }
@@ -93,8 +100,8 @@ export class QuotaApi {
     this.#open.peek(name)?.[INTERNALS].paused(pausedMs)
   }
 
-  /** Call it when a key has gained tokens, so that its takes are not rejected on an earlier reply. */
-  wake(name: string, key: string): void {
+  /** Call it when a key, or every key, has gained tokens, so that takes are not rejected on an earlier reply. */
+  wake(name: string, key?: string): void {
     this.#open.peek(name)?.[INTERNALS].keys.wake(key)
   }
 
@@ -135,30 +142,54 @@ export class QuotaApi {
     return traceTake(stats, { method: 'takeAll', quota: items.map((item) => item?.quota).join() }, run)
   }
 
-  async set(name: string, spec: QuotaSpecInput, options: WaitOptions): Promise<number> {
-    const callOptions = parseCallOptions(this.#deps, 'setQuota', options)
-    const args = checked(() => ({ name: checkName(name, 'name'), spec: checkQuotaSpec(spec) }))
-    warnAboutUnits(this.#deps, name, spec)
+  async set(name: string, input: QuotaSpecInput, options: QuotaChangeOptions): Promise<number> {
+    const callOptions = parseCallOptions(this.#deps, 'setQuota', options, CHANGE_OPTIONS)
+    checked(() => checkName(name, 'name'))
+    const spec = checked(() => checkQuotaSpec(input))
+    warnAboutUnits(this.#deps, name, input)
+    return this.#write(name, spec, conditionOf(options), callOptions)
+  }
+
+  async update(name: string, update: QuotaUpdate, options: UpdateOptions): Promise<number> {
+    const version = await conditionalUpdate<QuotaSpec>(this.#deps, options, {
+      method: 'updateQuota',
+      name: checked(() => checkName(name, 'name')),
+      read: (callOptions) =>
+        sendIfSupported(this.#deps, callOptions, CONDITIONS, {
+          operation: QUOTA_OPS.quotaGet,
+          args: { name },
+          ok: ({ quota }) => ({ version: quota.version, spec: quotaOfFields(quota.spec, 0).spec }),
+        }),
+      apply: (stored) => updateQuotaSpec(stored, update),
+      differences: quotaSettingChanges,
+      write: (...args) => this.#write(name, ...args),
+    })
+    warnAboutUnits(this.#deps, name, update)
+    this.wake(name)
+    return version
+  }
+
+  #write(name: string, spec: QuotaSpec, ifVersion: number | undefined, options: RequestOptions): Promise<number> {
     const deps = this.#deps
-    return sendIfSupported(deps, callOptions, featureOfSpec(args.spec), {
+    return sendIfSupported(deps, options, ifVersion === undefined ? featureOfSpec(spec) : CONDITIONS, {
       operation: QUOTA_OPS.quotaSet,
       get args() {
-        return { name, spec: specForMember(deps, args.spec) }
+        return { name, spec: specForMember(deps, spec), ifVersion }
       },
       ok: ({ version }) => version,
     })
   }
 
   async delete(name: string, options: DeleteQuotaOptions): Promise<boolean> {
-    rejectBareOption('deleteQuota', 'keepUsage', options)
     const callOptions = parseCallOptions(this.#deps, 'deleteQuota', options, DELETE_OPTIONS)
     const { keepUsage = false } = options
     if (typeof keepUsage !== 'boolean')
       throw invalidArgument(`keepUsage must be true or false, not ${inspect(keepUsage)}`)
+    const ifVersion = conditionOf(options)
     const feature = keepUsage ? usageRecordFeature('deleteQuota() with keepUsage') : null
-    const deleted = await sendIfSupported(this.#deps, callOptions, feature, {
+    const deleted = await sendIfSupported(this.#deps, callOptions, ifVersion === undefined ? feature : CONDITIONS, {
       operation: QUOTA_OPS.quotaDelete,
-      args: { name: checked(() => checkName(name, 'name')), ...(keepUsage && { keepUsage }) },
+      args: { name: checked(() => checkName(name, 'name')), ifVersion, ...(keepUsage && { keepUsage }) },
       ok: ({ version }) => version !== 0,
       error: nullIf('QUOTA_NOT_FOUND'),
     })
@@ -199,7 +230,6 @@ export class QuotaApi {
   }
 
   resetKey(name: string, key: string, options: ResetOptions): Promise<KeyInfo> {
-    rejectBareOption('resetKey', 'only', options)
     const callOptions = parseCallOptions(this.#deps, 'resetKey', options, RESET_OPTIONS)
     const { plan, only } = options
     const reset = adjustKey(this.#deps, { quota: name, key, tokens: null, plan, only }, callOptions)
@@ -221,19 +251,13 @@ export class QuotaApi {
   }
 }
 
-/** An option's value in place of the options would be ignored, and the call would then clear more than was meant. */
-function rejectBareOption(method: string, option: string, options: unknown): void {
-  if (typeof options !== 'string' && options !== true) return
-  throw invalidArgument(`the options of ${method} must be an object, such as { ${option}: ${inspect(options)} }`)
-}
-
 function infoOf({ spec, pausedMs = 0, ...row }: QuotaRow): QuotaInfo {
   return { ...row, pausedMs, ...shownSpec(quotaOfFields(spec, 0).spec) }
 }
 
 /** Warns about each rate such as `'5/900'`. The spec must be valid. */
-function warnAboutUnits(warnings: OptionWarnings, name: string, spec: QuotaSpecInput): void {
-  for (const rate of [spec, ...Object.values(spec.plans ?? {})].flatMap(({ bandwidths }) => bandwidths ?? [])) {
+function warnAboutUnits(warnings: OptionWarnings, name: string, spec: QuotaUpdate): void {
+  for (const rate of [spec, ...Object.values(spec.plans ?? {})].flatMap((limit) => limit?.bandwidths ?? [])) {
     const warning = typeof rate === 'string' ? unitlessRateWarning(rate) : null
     if (warning !== null) warnOnce(warnings, `setQuota ${rate}`, `in the quota ${name}, the rate ${warning}`)
   }

@@ -151,8 +151,17 @@ export interface ResetOptions extends AdmitOptions {
   readonly only?: 'rates' | Period | undefined
 }
 
+/** Options of `setQuota()`. */
+export interface QuotaChangeOptions extends WaitOptions {
+  /**
+   * Applies the change only if the quota has this version, and throws `VERSION_CHANGED` otherwise. 0 means that the
+   * quota must not exist. A member that runs 0.5.0 or older causes `UPGRADE_PENDING`.
+   */
+  readonly ifVersion?: number | undefined
+}
+
 /** Options of `deleteQuota()`. */
-export interface DeleteQuotaOptions extends WaitOptions {
+export interface DeleteQuotaOptions extends QuotaChangeOptions {
   /**
    * Keeps the usage, assigned plans and anchors of its keys until their windows are dropped. They can still be listed,
    * open reservations can still be settled, and they apply again if the quota is created again.
@@ -188,13 +197,13 @@ export interface SubscribeOptions extends WaitOptions {
   readonly plan: string | null
   /**
    * Identifies the subscription, for example by a payment's ID: 1 to 255 visible ASCII characters. A repeat for the same
-   * key within 7 days changes nothing, whichever process sends it.
-   * @defaultValue each call is a new request
+   * key within 28 days changes nothing, and returns the first result. With another plan, it throws `IDEMPOTENCY_MISMATCH`.
+   * @defaultValue a call is a repeat if a subscription to the same plan started the key's current month
    */
   readonly idempotencyKey?: string | undefined
 }
 
-/** The result of `subscribe()`: the key's plan and current month. */
+/** The result of `subscribe()`: the month that it started. */
 export interface Subscription {
   readonly plan: string | null
   /** The day on which the key's months start. */

@@ -4,6 +4,7 @@
  * keep unrelated properties in the same object. For valid options the check is one lookup per name, with no allocation.
  */
 
+import { inspect } from 'node:util'
 import { invalidArgument, type LeaseholdError } from '../errors.js'
 
 /** The set of an options type's names. It does not compile unless it lists them all. */
@@ -31,6 +32,14 @@ export function checkOptionNames<Options extends object>(
   options: Options,
   known: KnownOptions<Options>,
 ): void {
+  if (typeof options !== 'object' && options !== undefined) {
+    warnOnce(
+      warnings,
+      call,
+      `${notAnObject(call, options)}, which is ignored; valid options: ${Object.keys(known).join(', ')}`,
+    )
+    return
+  }
   for (const option in options) if (known[option] !== true) handleUnknownOption(warnings, call, option, options, known)
 }
 
@@ -44,6 +53,9 @@ export function rejectUnknownOptions<Options extends object>(
     if (!Object.hasOwn(known, option)) throw unknownOptionError(what, option, closestName(option, Object.keys(known)))
   }
 }
+
+export const notAnObject = (call: string, options: unknown): string =>
+  `the options of ${call} must be an object, not ${inspect(options)}`
 
 function handleUnknownOption(
   warnings: OptionWarnings,

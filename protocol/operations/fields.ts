@@ -19,8 +19,8 @@ export interface Field<T = unknown> {
   readonly default?: T
   /** The first format that can log this value, if that is later than the operation's. */
   formatOf?(value: T): number
-  /** Not in a session's request body. Its value comes from the `caller`'s identity, or only from `http`. */
-  readonly from?: 'caller' | 'http'
+  /** Not in a session's request body. Its value comes from the caller's identity. */
+  readonly from?: 'caller'
   readonly composite?: Composite<T>
   readonly optional?: Tagged | Trailing | 'groups'
 }

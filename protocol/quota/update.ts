@@ -1,11 +1,13 @@
 /** Updates of a quota. An update changes only what it names, whereas setting a quota replaces its whole spec. */
 import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkArray, checkText } from '../validate/checks.js'
+import { checkName } from '../validate/names.js'
 import { type Allowance, checkAllowances, checkPeriod, type Period } from './allowance.js'
 import { parseRateForm, parseRateTime } from './short-forms.js'
 import {
   type Bandwidth,
   checkBandwidth,
+  checkQuotaKey,
   checkQuotaSpec,
   hasAllowanceFields,
   type QuotaPlan,
@@ -52,24 +54,31 @@ export function updateQuotaSpec(stored: QuotaSpec, update: QuotaUpdate): QuotaSp
     if (plan === null) plans.delete(name)
     else plans.set(name, updateLimits(plans.get(name) ?? { bandwidths: [] }, definedFields(plan, field), `${field}.`))
   }
-  const keys = new Map<unknown, unknown>(before.keys)
-  for (const [at, pair] of checkArray(keyUpdates, 'keys').entries()) {
-    const [key, quota] = checkArray(pair, `keys[${at}]`)
-    if (quota === null) keys.delete(key)
-    else keys.set(key, quota)
-  }
   const after = checkQuotaSpec({
     ...before,
     ...updateLimits({ bandwidths, allowances }, own, ''),
     plans: Object.fromEntries(plans),
-    keys: [...keys],
+    keys: updateOverrides(before.keys, keyUpdates),
   })
   // The cluster keeps the allowances that a spec omits, so a removal must be explicit.
   return hasAllowanceFields(stored) ? withAllowanceDefaults(after) : after
 }
 
-function definedFields(value: unknown, field: string): Record<string, unknown> {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalidValue(field, 'an object', value)
+function updateOverrides(before: QuotaSpec['keys'], updates: unknown): unknown[] {
+  const changed = checkArray(updates, 'keys').map((given, at) => {
+    const field = `keys[${at}]`
+    const pair = checkArray(given, field)
+    if (pair.length !== 2) throw invalidValue(field, 'a [key, quota name or null] pair', given)
+    return [checkQuotaKey(pair[0], `${field}[0]`), pair[1] === null ? null : checkName(pair[1], `${field}[1]`)] as const
+  })
+  if (new Map(changed).size < changed.length) throw invalidArgument('the update names one of keys twice')
+  return [...new Map([...before, ...changed])].filter(([, quota]) => quota !== null)
+}
+
+/** The fields of an update that are not undefined. An array or a Map is rejected, because its entries are no fields. */
+export function definedFields(value: unknown, field: string): Record<string, unknown> {
+  if (typeof value !== 'object' || value === null || Symbol.iterator in value)
+    throw invalidValue(field, 'a plain object', value)
   return Object.fromEntries(Object.entries(value).filter(([, one]) => one !== undefined))
 }
 
@@ -100,6 +109,9 @@ function updateLimits(before: QuotaPlan, update: Record<string, unknown>, prefix
     ({ per }) => per,
     `${prefix}allowances`,
   )
+  // If there are other fields, one may be a misspelled limit, which has a better error.
+  if (rates.length + counted.length + Object.keys(others).length === 0)
+    throw invalidArgument(`the update leaves ${prefix}bandwidths and ${prefix}allowances empty; one limit is required`)
   return { ...others, bandwidths: rates, ...(counted.length > 0 && { allowances: counted }) }
 }
 

@@ -100,7 +100,7 @@ const usageList: Unset<Main.UsageListOptions> = {
 }
 void ({ ...wait, after: _, limit: _ } satisfies Unset<Main.AssignmentListOptions>)
 void ({ ...admit, only: _ } satisfies Unset<Main.ResetOptions>)
-void ({ ...wait, keepUsage: _ } satisfies Unset<Main.DeleteQuotaOptions>)
+void ({ ...wait, keepUsage: _, ifVersion: _ } satisfies Unset<Main.DeleteQuotaOptions>)
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
 const poolInput: Unset<Main.PoolInput> = {

@@ -112,7 +112,7 @@ t.test('a request that breaks a limit or a rule is rejected', async (t) => {
     [OP.acquire, [...acquire, 0], /^slots must be a whole number from 1 to 10000, not 0$/],
     [OP.acquire, [...acquire, 10_001], /^slots must be a whole number from 1 to 10000, not 10001$/],
     [OP.acquire, [...acquire, 2, 'group:admins'], /^acquire takes 10 fields, not 12$/],
-    [OP.quotaDelete, [...first, 3], /^quotaDelete takes 4 fields, not 5$/],
+    [OP.quotaDelete, [...first, 3, 1], /^quotaDelete takes 4 fields, not 6$/],
     [OP.renew, ['n', 0], /^token must be a whole number from 1 to 9007199254740991/],
     [OP.get, ['a//b'], /^name must not have an empty segment/],
     [OP.get, ['n', null], /^token must be/],

@@ -1,0 +1,42 @@
+/** Rejects the arguments that a reset, a delete or a revoke would ignore, and so destroy more than was meant. */
+
+import { inspect } from 'node:util'
+import { findWrongOption } from '@leasehold/protocol'
+import { invalidArgument } from '../errors.js'
+
+/** The options that limit what each call destroys. */
+const LIMITING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
+  resetKey: ['only'],
+  deleteQuota: ['keepUsage', 'ifVersion'],
+  deletePool: ['ifVersion'],
+  revoke: ['token'],
+  leave: ['keepPlace'],
+}
+
+/** Throws INVALID_ARGUMENT. `extra` has the arguments after the options. */
+export function checkDestructiveOptions(call: string, options: unknown, extra: readonly unknown[] = []): void {
+  if (isCalledBack(options, extra)) return
+  const limiting = LIMITING_OPTIONS[call] ?? []
+  if (options === true || Array.isArray(options) || ['string', 'number', 'bigint'].includes(typeof options)) {
+    const value = limiting[0]?.startsWith('keep') ? true : options
+    const example = limiting.length === 0 ? '' : `, such as { ${limiting[0]}: ${inspect(value)} }`
+    throw invalidArgument(`the options of ${call} must be an object${example}, not ${inspect(options)}`)
+  }
+  const stray = extra.find((one) => one !== undefined)
+  if (stray !== undefined)
+    throw invalidArgument(
+      `${call} has no argument after its options, but got ${inspect(stray)}; pass one options object`,
+    )
+  const given: Record<string, unknown> = Object(options)
+  for (const [option, value] of Object.entries(given)) {
+    const wrong = limiting.includes(option) ? null : findWrongOption(call, option, value)
+    if (wrong === null) continue
+    if ('why' in wrong) throw invalidArgument(`${call} has no option ${option}: ${wrong.why}`)
+    if (given[wrong.meant] === undefined)
+      throw invalidArgument(`${call} has no option ${option}: did you mean ${wrong.meant}?`)
+  }
+}
+
+/** Whether the arguments are those that `names.map()` or `process.on('SIGTERM')` passes to a bound method. */
+const isCalledBack = (options: unknown, [list]: readonly unknown[]): boolean =>
+  (typeof options === 'number' && Array.isArray(list)) || (typeof options === 'string' && /^SIG[A-Z\d]+$/.test(options))

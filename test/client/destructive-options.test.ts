@@ -1,0 +1,77 @@
+/** A reset, a delete or a revoke never ignores an argument that was meant to limit it. */
+import t from '#tap'
+import { claim, failure } from './support/assertions.js'
+import { FakeWorld } from './support/fake.js'
+
+/** Binds a method, for calls that its type does not allow. */
+const untyped =
+  <Target>(target: Target, method: keyof Target, ...first: unknown[]) =>
+  (...rest: unknown[]): Promise<unknown> =>
+    Reflect.apply(target[method] as never, target, [...first, ...rest])
+
+claim('a plausible wrong argument is rejected with the right one, and nothing is sent', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setPool('p'))
+  const [pool, quota] = [client.pool('p'), client.quota('q')]
+  const reset = untyped(client, 'resetKey', 'q', 'k')
+  const deleteQuota = untyped(client, 'deleteQuota', 'q')
+  const deletePool = untyped(client, 'deletePool', 'p')
+  const revoke = untyped(client, 'revoke', 'l')
+  const leave = untyped(await cluster.until(pool.join('w')), 'leave')
+  const free = untyped(pool, 'free', 't')
+  const resume = untyped(quota, 'resume')
+  const { requests } = client.stats()
+  const rejects = async (call: Promise<unknown>, message: RegExp) =>
+    t.match(await cluster.until(failure(call)), { code: 'INVALID_ARGUMENT', executed: 'no', message })
+  for (const [call, message, ...wrong] of [
+    [reset, /did you mean only\?/, { per: 'day' }, { period: 'day' }, { keepUsage: true }, { allowances: false }],
+    [reset, /did you mean only\?/, { per: 'day', only: undefined }, { rates_only: true }],
+    [reset, /use a grant/, { tokens: 5 }],
+    [reset, /no such condition/, { ifVersion: 0 }],
+    [reset, /such as \{ only: /, 'day', ['day'], 5],
+    [deleteQuota, /did you mean keepUsage\?/, { keep: true }, { preserveUsage: true }, { purge: false }],
+    [deleteQuota, /the whole quota/, { key: 'k' }, { plan: 'pro' }],
+    [deleteQuota, /such as \{ keepUsage: true \}/, true, 'k', 42],
+    [deletePool, /did you mean ifVersion\?/, { version: 3 }, { ifMatch: '"3"' }],
+    [deletePool, /no such condition/, { ifEmpty: true }],
+    [deletePool, /all workers/, { worker: 'w' }],
+    [revoke, /did you mean token\?/, { holder: 'a' }, { slot: 0 }, { fencingToken: 3 }],
+    [revoke, /such as \{ token: /, 34, 34n, '34'],
+    [revoke, /^token must be/, { token: null }, { token: 0 }],
+    [leave, /keepPlace/, true, { keep: true }],
+    [free, /whole shard/, { worker: 'w' }],
+    [resume, /unblock/, { key: 'k' }],
+    [resume, /must be an object, not 'k'/, 'k'],
+  ] as const)
+    for (const options of wrong) await rejects(call(options), message)
+  const whole = [reset, deleteQuota, deletePool, revoke]
+  for (const call of whole) await rejects(call(undefined, { only: 'day' }), /no argument after its options/)
+  const removals = [
+    untyped(client, 'setKeyPlan', 'q', 'k', null),
+    untyped(client, 'setKeyAnchor', 'q', 'k', null),
+    untyped(quota, 'unblock', 'k'),
+    untyped(pool, 'uncordon', 'w'),
+    untyped(pool, 'setShardSize', 't', null),
+  ]
+  for (const call of [...whole, ...removals, leave, free, resume]) await rejects(call({ dryRun: true }), /no dry run/)
+  t.equal(client.stats().requests, requests)
+})
+
+t.test('an argument that limits nothing only causes a warning', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  const deleteQuota = untyped(client, 'deleteQuota')
+  const options = { reason: 'x', dryRun: false, key: null, plan: undefined, keep: true, keepUsage: false }
+  await world.time.until(deleteQuota('q', options))
+  await world.time.until(Promise.all(['a', 'b'].map(deleteQuota)))
+  await world.time.until(untyped(client.quota('q'), 'resume')('SIGUSR2', 12))
+  await world.time.until(untyped(await client.acquire('l'), 'handover')('bob'))
+  await world.time.until(client.close({ release: 'false' as never }))
+  t.match(world.warnings, [
+    ...['reason', 'dryRun', 'key', 'keep'].map((name) => new RegExp(`no option ${name}, so it is ignored`)),
+    /options of deleteQuota must be an object, not 0/,
+    /options of resume must be an object/,
+    /options of handover must be an object, not 'bob', which is ignored; valid options: .* to$/,
+    /'false' counts as true/,
+  ])
+})
