@@ -46,7 +46,7 @@ t.test('the HTTP reference lists every field of a spec', async (t) => {
 
 t.test("Python's set_quota accepts every setting", async (t) => {
   const source = readFileSync('python/src/leasehold/quota_settings.py', 'utf8')
-  const [declaration] = /^class QuotaSettings.*?\n\n\n/ms.exec(source)!
+  const [declaration] = /^class ScalarSettings.*?\n\n\n/ms.exec(source)!
   const snakeCase = (name: string) => name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
   const missing = QUOTA_SETTING_NAMES.filter((name) => !declaration.includes(`\n    ${snakeCase(name)}: `))
   t.strictSame(missing, [])

@@ -8,13 +8,14 @@ from .client import AsyncClient, Client
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError, QuotaExceededError
 from .lease import AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, Renewal
 from .lease_info import LeaseHolder, LeaseInfo
-from .limits import Assignment, KeyState, Limit, Period, PlanUsage, Usage
+from .limits import Assignment, KeyState, Limit, Period, PlanUsage, Subscription, Usage
 from .names import lease_name
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, AsyncReservation, Quota, QuotaItem, Reservation
 from .quota_settings import Plan, QuotaSettings
 from .run_once import RunResult
 from .shards import Shard, ShardWorker
+from .updates import PlanUpdate, PoolUpdate, QuotaUpdate
 
 __version__ = "0.6.0"
 
@@ -44,17 +45,21 @@ __all__ = [
     "PartitionDecision",
     "Period",
     "Plan",
+    "PlanUpdate",
     "PlanUsage",
     "Pool",
+    "PoolUpdate",
     "Quota",
     "QuotaExceededError",
     "QuotaItem",
     "QuotaSettings",
+    "QuotaUpdate",
     "Renewal",
     "Reservation",
     "RunResult",
     "Shard",
     "ShardWorker",
+    "Subscription",
     "Usage",
     "lease_name",
     "partition_of",

@@ -26,6 +26,7 @@ from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, delete_quota, take_all
 from .quota_settings import QuotaSettings, set_quota
 from .run_once import DAY, RunResult, run_once
+from .updates import PoolUpdate, QuotaUpdate, update_pool, update_quota
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -205,13 +206,21 @@ class Client(_ClientBase):
         """Creates a quota or replaces all of its settings, and returns its version. Usage is kept."""
         return run(set_quota(self._transport, name, settings))
 
-    def delete_quota(self, name: str, *, keep_usage: bool = False) -> bool:
+    def update_quota(self, name: str, *, if_version: int | None = None, **update: Unpack[QuotaUpdate]) -> int:
+        """Changes only the settings that it names, and returns the version. It needs `quota:read` and `quota:set`.
+
+        A limit replaces the one with the same period, or is added. It never creates a quota. After a concurrent change,
+        it applies the update to the new version, or with `if_version` raises VERSION_CHANGED.
+        """
+        return run(update_quota(self._transport, name, if_version, update))
+
+    def delete_quota(self, name: str, *, keep_usage: bool = False, **unknown: NoReturn) -> bool:
         """Deletes a quota with its usage, assigned plans and anchors. Returns False if there was nothing to delete.
 
         With `keep_usage`, those stay readable until their windows are dropped, and apply again if the quota returns.
         That needs format 6; an older cluster raises UPGRADE_PENDING, and deletes nothing.
         """
-        return run(delete_quota(self._transport, name, keep_usage))
+        return run(delete_quota(self._transport, name, keep_usage, unknown))
 
     def take_all(self, items: Iterable[QuotaItem]) -> Admission:
         """Like `Quota.try_take`, for up to 8 quotas: takes from all of them or from none."""
@@ -220,6 +229,10 @@ class Client(_ClientBase):
     def pool(self, name: str, *, max_age: Duration = 1.0) -> Pool:
         """Returns a handle that caches the map of a stateless pool for `max_age` seconds. Keep and reuse it."""
         return Pool(self._transport, name, max_age)
+
+    def update_pool(self, name: str, *, if_version: int | None = None, **update: Unpack[PoolUpdate]) -> int:
+        """Like `update_quota`, for a pool. It needs `pool:read` and `pool:set`."""
+        return run(update_pool(self._transport, name, if_version, update))
 
     def close(self) -> None:
         """Closes the connections. Leases that are still held can be released, but are no longer renewed."""
@@ -327,9 +340,13 @@ class AsyncClient(_ClientBase):
         """See `Client.set_quota`."""
         return await set_quota(self._transport, name, settings)
 
-    async def delete_quota(self, name: str, *, keep_usage: bool = False) -> bool:
+    async def update_quota(self, name: str, *, if_version: int | None = None, **update: Unpack[QuotaUpdate]) -> int:
+        """See `Client.update_quota`."""
+        return await update_quota(self._transport, name, if_version, update)
+
+    async def delete_quota(self, name: str, *, keep_usage: bool = False, **unknown: NoReturn) -> bool:
         """See `Client.delete_quota`."""
-        return await delete_quota(self._transport, name, keep_usage)
+        return await delete_quota(self._transport, name, keep_usage, unknown)
 
     async def take_all(self, items: Iterable[QuotaItem]) -> Admission:
         """See `Client.take_all`."""
@@ -338,6 +355,10 @@ class AsyncClient(_ClientBase):
     def pool(self, name: str, *, max_age: Duration = 1.0) -> AsyncPool:
         """See `Client.pool`."""
         return AsyncPool(self._transport, name, max_age)
+
+    async def update_pool(self, name: str, *, if_version: int | None = None, **update: Unpack[PoolUpdate]) -> int:
+        """See `Client.update_pool`."""
+        return await update_pool(self._transport, name, if_version, update)
 
     async def close(self) -> None:
         """See `Client.close`."""

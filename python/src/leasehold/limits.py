@@ -65,13 +65,15 @@ class PlanUsage:
     cleared: int
     cleared_reserved: int
 
+    @property
+    def billable(self) -> int:
+        """The tokens to bill: `used` and `cleared`, without the estimates that have not been settled."""
+        return _billable(self)
+
 
 @dataclass(frozen=True)
 class Usage:
-    """A key's usage in the window from `start` up to `end`.
-
-    `used - reserved + cleared - cleared_reserved` tokens are final. Members up to 0.4.0 record only `used`.
-    """
+    """A key's usage in the window from `start` up to `end`. Members up to 0.4.0 record only `used`."""
 
     key: str
     per: Period
@@ -91,6 +93,11 @@ class Usage:
     plans: tuple[PlanUsage, ...] = ()
     """The amounts for each plan that takes were made under, most recent last. They add up to those of the window."""
 
+    @property
+    def billable(self) -> int:
+        """The tokens to bill: `used` and `cleared`, without the estimates that have not been settled."""
+        return _billable(self)
+
 
 @dataclass(frozen=True)
 class Assignment:
@@ -100,6 +107,19 @@ class Assignment:
     plan: str | None
     anchor: int | None
     """The day on which its months start."""
+
+
+@dataclass(frozen=True)
+class Subscription:
+    """A key's plan after `subscribe`, and its month from `start` up to `end`."""
+
+    plan: str | None
+    anchor: int
+    """The day on which its months start."""
+    start: datetime
+    end: datetime
+    replayed: bool
+    """Whether an earlier attempt or call made the subscription."""
 
 
 def exhausted_in(limits: Iterable[Limit]) -> tuple[str, ...]:
@@ -154,6 +174,15 @@ def usage_of(row: Mapping[str, Any]) -> Usage:
 
 def assignment_of(row: Mapping[str, Any]) -> Assignment:
     return Assignment(row["key"], row["plan"], row["anchor"])
+
+
+def subscription_of(body: Mapping[str, Any]) -> Subscription:
+    start, end = (datetime.fromtimestamp(body[name] / 1000, timezone.utc) for name in ("startMs", "endMs"))
+    return Subscription(body["plan"], body["anchor"], start, end, body["replayed"])
+
+
+def _billable(amounts: Usage | PlanUsage) -> int:
+    return amounts.used - amounts.reserved + amounts.cleared - amounts.cleared_reserved
 
 
 def _amounts_of(row: Mapping[str, Any]) -> dict[str, int]:

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NoReturn, TypedDict
 from urllib.parse import quote, urlencode
 
 from ._config import Duration, check_name, check_seconds, path_of
@@ -18,7 +18,17 @@ from ._take_request import TakeRequest, send_settle, settle_later
 from ._takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
 from ._transport import OUTAGE, Call, Transport
 from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
-from .limits import Assignment, KeyState, Period, Usage, assignment_of, key_state_of, usage_of
+from .limits import (
+    Assignment,
+    KeyState,
+    Period,
+    Subscription,
+    Usage,
+    assignment_of,
+    key_state_of,
+    subscription_of,
+    usage_of,
+)
 from .quota_settings import too_old
 
 Window = Literal["current", "previous"]
@@ -63,7 +73,8 @@ async def take_all(transport: Transport, items: Iterable[QuotaItem]) -> Admissio
         raise
 
 
-async def delete_quota(transport: Transport, name: str, keep_usage: bool) -> bool:
+async def delete_quota(transport: Transport, name: str, keep_usage: bool, unknown: Iterable[str]) -> bool:
+    _reject_unknown("delete_quota", unknown, "it deletes the whole quota, and its usage unless keep_usage=True")
     if not isinstance(keep_usage, bool):
         raise InvalidArgumentError(f"keep_usage must be True or False; got {keep_usage!r:.80}")
     path = f"{path_of('quotas', name)}{_query(keepUsage='true' if keep_usage else None)}"
@@ -133,9 +144,18 @@ class AsyncQuota:
         body = {"tokens": check_integer(tokens, "tokens", 1, _GRANT_MAX), "per": per}
         await self._write("POST", f"keys/{_segment(key)}/grant", body, "grant tokens", idempotency_key)
 
-    async def reset(self, key: Key, *, only: Literal["rates"] | Period | None = None) -> None:
+    async def reset(self, key: Key, *, only: Literal["rates"] | Period | None = None, **unknown: NoReturn) -> None:
         """See `Quota.reset`."""
+        _reject_unknown("reset", unknown, 'to reset less, use only="rates" or a period, such as only="day"')
         await self._write("POST", f"keys/{_segment(key)}/reset{_query(only=only)}", None)
+
+    async def subscribe(self, key: Key, *, plan: str | None, idempotency_key: str | None = None) -> Subscription:
+        """See `Quota.subscribe`."""
+        body = {"plan": None if plan is None else check_name(plan, "plan")}
+        # Without an idempotency key, the cluster recognizes a repeat by its plan. A generated one would prevent that.
+        path, headers = f"{self._path}/keys/{_segment(key)}/subscribe", _idempotency_headers(idempotency_key)
+        call = Call("POST", path, body, headers, expect=("anchor", "startMs", "endMs"), logged=True)
+        return subscription_of(await _request(self._transport, call, too_old("subscribe", "0.5.0 or older")))
 
     async def set_plan(self, key: Key, plan: str | None) -> None:
         """See `Quota.set_plan`."""
@@ -238,11 +258,15 @@ class AsyncQuota:
     async def _write(
         self, method: str, resource: str, body: dict[str, Any] | None, action: str | None = None, key: str | None = None
     ) -> None:
-        if key is not None and not (isinstance(key, str) and re.fullmatch(r"[!-~]{1,255}", key)):
-            raise InvalidArgumentError(f"idempotency_key must be 1 to 255 visible ASCII characters; got {key!r:.80}")
-        headers = {"Idempotency-Key": key or uuid.uuid4().hex}
+        headers = _idempotency_headers(uuid.uuid4().hex if key is None else key)
         call = Call(method, f"{self._path}/{resource}", body, headers, logged=True)
         await _request(self._transport, call, too_old(action) if action else None)
+
+
+def _idempotency_headers(key: str | None) -> dict[str, str]:
+    if key is not None and not (isinstance(key, str) and re.fullmatch(r"[!-~]{1,255}", key)):
+        raise InvalidArgumentError(f"idempotency_key must be 1 to 255 visible ASCII characters; got {key!r:.80}")
+    return {} if key is None else {"Idempotency-Key": key}
 
 
 async def _request(transport: Transport, call: Call, without_route: LeaseholdError | None = None) -> dict[str, Any]:
@@ -258,6 +282,12 @@ async def _request(transport: Transport, call: Call, without_route: LeaseholdErr
         raise reply.error()
     error.executed = "unknown" if call.maybe_executed else "no"  # An earlier attempt may have reached a newer member.
     raise error
+
+
+def _reject_unknown(method: str, names: Iterable[str], advice: str) -> None:
+    """Python's own error would not name the right argument."""
+    for name in names:
+        raise TypeError(f"{method}() got an unexpected keyword argument {name!r}; {advice}")
 
 
 def _usage_query(
@@ -367,13 +397,22 @@ class Quota:
         """
         run(self._quota.grant(key, tokens, per=per, idempotency_key=idempotency_key))
 
-    def reset(self, key: Key, *, only: Literal["rates"] | Period | None = None) -> None:
+    def reset(self, key: Key, *, only: Literal["rates"] | Period | None = None, **unknown: NoReturn) -> None:
         """Refills a key's rates, and moves its current usage to `cleared`. Before format 6, it erases that usage.
 
         `only` limits it to the rates, or to one period. A cluster that cannot do so raises UPGRADE_PENDING, and resets
         nothing.
         """
-        run(self._quota.reset(key, only=only))
+        run(self._quota.reset(key, only=only, **unknown))
+
+    def subscribe(self, key: Key, *, plan: str | None, idempotency_key: str | None = None) -> Subscription:
+        """Ends a key's current month now, and starts one under `plan`, anchored on today.
+
+        None is the quota's own limits. The month that ended stays in the usage report under its own plan. A call that
+        repeats an `idempotency_key` within 28 days changes nothing. Nor does a call without one, if a subscription to
+        the same plan started the key's current month.
+        """
+        return run(self._quota.subscribe(key, plan=plan, idempotency_key=idempotency_key))
 
     def set_plan(self, key: Key, plan: str | None) -> None:
         """Assigns one of the quota's plans to a key, which overrides the plan that a take names. None removes it."""

@@ -25,15 +25,12 @@ class Plan(TypedDict, total=False):
     """Per-key quotas only: TOKENS/PERIOD, such as "1000/month", for a calendar minute, hour, day, week or month."""
 
 
-class QuotaSettings(Plan, total=False):
-    """The keyword arguments of `set_quota`. The manual's page on quotas explains them."""
+class ScalarSettings(TypedDict, total=False):
+    """The settings of a quota that are sent as they are given."""
 
     per_key: bool
     time_zone: str
     """The IANA time zone in which the windows of allowances start. Default: "UTC"."""
-    plans: Mapping[str, Plan]
-    keys: Mapping[Key, str]
-    """Keys that take from another quota instead."""
     shadow: bool
     when_unavailable: Literal["allow", "deny"]
     parent: str | None
@@ -43,12 +40,14 @@ class QuotaSettings(Plan, total=False):
     initial: int | None
 
 
-# Settings that are sent as they are given, and their names in the HTTP API.
-_PLAIN_FIELDS = {
-    name: re.sub(r"_(.)", lambda letter: letter[1].upper(), name)
-    for name in QuotaSettings.__annotations__
-    if name not in (*Plan.__annotations__, "time_zone", "plans", "keys")
-}
+class QuotaSettings(Plan, ScalarSettings, total=False):
+    """The keyword arguments of `set_quota`. The manual's page on quotas explains them."""
+
+    plans: Mapping[str, Plan]
+    keys: Mapping[Key, str]
+    """Keys that take from another quota instead."""
+
+
 _RATE = re.compile(r"(\d{1,20})/([^:]{1,64})(?::(\d{1,20}))?", re.ASCII)
 _UNIT_WORD = re.compile(r"(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])")
 _TIME_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|$)", re.ASCII)
@@ -61,15 +60,15 @@ _TOO_OLD = re.compile(r'unknown field: .*"(allowances|timeZone)"')  # From a mem
 
 
 async def set_quota(transport: Transport, name: str, settings: QuotaSettings) -> int:
-    path, given = path_of("quotas", name), _check_fields(settings, QuotaSettings, "a quota")
+    path, given = path_of("quotas", name), check_fields(settings, QuotaSettings, "a quota")
     # An omitted `allowances` or `timeZone` would keep its stored value.
-    body = {**_limit_of(given, "a quota"), "timeZone": given.get("time_zone", "UTC")}
-    body.update((field, given[option]) for option, field in _PLAIN_FIELDS.items() if option in given)
-    if keys := _check_mapping(given.get("keys", {}), "keys"):
+    body = {**_limit_of(given, "a quota"), "timeZone": "UTC"}
+    body.update((camel_case(option), given[option]) for option in ScalarSettings.__annotations__ if option in given)
+    if keys := check_mapping(given.get("keys", {}), "keys"):
         body["keys"] = [[check_key(key), quota] for key, quota in keys.items()]
-    if plans := _check_mapping(given.get("plans", {}), "plans"):
+    if plans := check_mapping(given.get("plans", {}), "plans"):
         body["plans"] = {
-            plan: _limit_of(_check_fields(limit, Plan, f"plan {plan}"), f"plan {plan}") for plan, limit in plans.items()
+            plan: _limit_of(check_fields(limit, Plan, f"plan {plan}"), f"plan {plan}") for plan, limit in plans.items()
         }
     limits = [body, *body.get("plans", {}).values()]
     try:
@@ -94,21 +93,25 @@ async def _put(transport: Transport, path: str, body: dict[str, Any]) -> int:
     return int(reply.body["version"])
 
 
-def _check_mapping(value: object, what: str) -> Mapping[Any, Any]:
+def camel_case(option: str) -> str:
+    return re.sub(r"_(.)", lambda letter: letter[1].upper(), option)
+
+
+def check_mapping(value: object, what: str) -> Mapping[Any, Any]:
     if not isinstance(value, Mapping):
         raise InvalidArgumentError(f"{what} must be a dict; got {value!r:.80}")
     return value
 
 
-def _check_fields(value: object, kind: type, what: str) -> Mapping[str, Any]:
-    for field in (fields := _check_mapping(value, what)):
+def check_fields(value: object, kind: type, what: str) -> Mapping[str, Any]:
+    for field in (fields := check_mapping(value, what)):
         if field not in kind.__annotations__:
             raise InvalidArgumentError(f"{what} has no setting {field}; use one of {', '.join(kind.__annotations__)}")
     return fields
 
 
 def _limit_of(given: Mapping[str, Any], what: str) -> dict[str, Any]:
-    rates, allowances = (_texts(given.get(field, ()), field) for field in ("rates", "allowances"))
+    rates, allowances = (check_texts(given.get(field, ()), field) for field in ("rates", "allowances"))
     if not rates and not allowances:
         raise InvalidArgumentError(f'{what} needs rates, such as "60/m", or allowances, such as "1000/month"')
     return {
@@ -117,7 +120,7 @@ def _limit_of(given: Mapping[str, Any], what: str) -> dict[str, Any]:
     }
 
 
-def _texts(value: object, what: str) -> Sequence[str]:
+def check_texts(value: object, what: str) -> Sequence[str]:
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, Sequence) or not all(isinstance(one, str) for one in texts):
         raise InvalidArgumentError(f"{what} must be a string or a list of strings; got {value!r:.80}")

@@ -1,0 +1,147 @@
+"""Updates of quotas and pools, and the arguments of resets and deletes."""
+
+import asyncio
+import json
+import re
+from datetime import timedelta
+from unittest import mock
+
+from support import ROOT, Stub, forward, problem, response, secure_member
+from test_allowances import AllowanceCase
+from test_waiting_takes import body_of
+
+from leasehold import AsyncClient
+
+
+def keywords(fields):
+    """The keyword arguments for a spec or an update of the vectors."""
+    given = {
+        re.sub("([A-Z])", r"_\1", name).lower().replace("bandwidths", "rates"): one for name, one in fields.items()
+    }
+    if "plans" in given:
+        given["plans"] = {name: plan and keywords(plan) for name, plan in given["plans"].items()}
+    if "keys" in given:
+        given["keys"] = dict(given["keys"])
+    return given
+
+
+class UpdateTest(AllowanceCase):
+    def read(self, collection="quotas"):
+        return self.member.api("GET", f"/v1/{collection}/{self.name}")
+
+    def before_writes(self, act):
+        """A client whose writes first call `act`, which may return the response. `self.writes` lists them."""
+        self.writes = []
+
+        def handle(request):
+            if request.startswith(b"PUT"):
+                self.writes.append(request)
+                if isinstance(reply := act(), bytes):
+                    return reply
+            return forward(self.member, request)
+
+        return self.connect(Stub(self, handle).url)
+
+    def test_vectors(self):
+        vectors = json.loads((ROOT / "protocol/vectors/updates.json").read_text())
+        client = self.before_writes(lambda: None)
+        for name in ("large", "larger"):
+            self.client.set_quota(name, rates="1000/s")
+        for number, case in enumerate(vectors["updates"]):
+            with self.subTest(case["name"]):
+                name, before, update = (
+                    f"{self.name}{number}",
+                    vectors["quotas"][case["quota"]],
+                    keywords(case["update"]),
+                )
+                version = self.client.set_quota(name, **keywords(before))
+                if "error" in case:
+                    error = self.fails("INVALID_ARGUMENT", client.update_quota, name, **update)
+                    self.assertIn(case["error"], str(error))
+                else:
+                    self.writes.clear()
+                    version = client.update_quota(name, **update)
+                    self.assertEqual(client.update_quota(name, **update), version)
+                    self.assertEqual(len(self.writes), 1 if case["changes"] else 0)
+                # Setting the same spec keeps the version.
+                self.assertEqual(self.client.set_quota(name, **keywords(before | case.get("changes", {}))), version)
+
+    def test_concurrent_updates_all_survive(self):
+        async def update():
+            async with AsyncClient(self.member.url, timeout=120) as client:
+                await asyncio.gather(
+                    *(client.update_quota(self.name, plans={plan: {"rates": "1/s"}}) for plan in "abcdefgh"),
+                    client.update_pool(self.name, workers_max=7),
+                    client.update_pool(self.name, forget=timedelta(minutes=2), settle=0.5),
+                )
+
+        self.member.api("PUT", f"/v1/pools/{self.name}", shardSize=2, metaBytesMax=9)
+        before = self.read("pools")
+        asyncio.run(update())
+        self.assertEqual(sorted(self.read()["plans"]), list("abcdefgh"))
+        version = self.before_writes(lambda: None).update_pool(self.name, pool_class="isolated")
+        changes = {"workersMax": 7, "forgetMs": 120_000, "settleMs": 500, "class": "isolated", "overlapMax": 1}
+        status = {"version": version, "tenants": 0, "warnings": mock.ANY}
+        self.assertEqual((self.read("pools"), len(self.writes)), (before | changes | status, 1))
+        self.client.update_pool(self.name, pool_class="stateless")
+        self.assertIsNone(self.read("pools")["overlapMax"])
+
+    def test_it_never_creates(self):
+        client = self.before_writes(lambda: self.client.delete_quota(self.name))
+        self.fails("QUOTA_NOT_FOUND", client.update_quota, self.name, shadow=True)
+        self.assertEqual(self.read()["code"], "QUOTA_NOT_FOUND")
+        self.fails("POOL_NOT_FOUND", client.update_pool, self.name, shard_size=1)
+
+    def test_a_write_whose_response_is_lost_is_no_conflict(self):
+        client, version = self.connect(self.proxy({2: None}).url), self.read()["version"]
+        self.assertEqual(client.update_quota(self.name, shadow=True, if_version=version), self.read()["version"])
+        self.fails("VERSION_CHANGED", client.update_quota, self.name, shadow=True, if_version=version)
+
+    def test_conflicts_are_retried_a_bounded_number_of_times(self):
+        for if_version, count in ((None, 16), (self.read()["version"], 1)):
+            client = self.before_writes(lambda: problem(412, "VERSION_CHANGED"))
+            with mock.patch("leasehold._conditional_update._BACKOFF_MAX", 0):
+                self.fails("VERSION_CHANGED", client.update_quota, self.name, shadow=True, if_version=if_version)
+            self.assertEqual(len(self.writes), count)
+
+    def test_a_missing_permission_is_named(self):
+        member, files, _ = secure_member()
+        member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": 1, "perMs": 1000}])
+        for has, lacks in (("quota:read", "quota:set"), ("quota:set", "quota:read")):
+            member.api("PUT", f"/v1/access/roles/{self.name}", rules=[{"prefix": "", "verbs": [has]}])
+            key = member.api("POST", "/v1/access/keys", principal=self.name, roles=[self.name])["key"]
+            client = self.connect(member.url, ca=files / "ca.crt", credential=key)
+            self.assertIn(lacks, str(self.fails("FORBIDDEN", client.update_quota, self.name, shadow=True)))
+
+    def test_older_and_newer_members(self):
+        old = self.before_writes(lambda: problem(400, "INVALID_ARGUMENT", detail='unknown field: "timeZone"'))
+        self.fails("UPGRADE_PENDING", old.update_quota, self.name, time_zone="Asia/Tokyo")
+        without_etag = self.connect(self.proxy({1: response(200, self.read())}).url)
+        self.fails("UPGRADE_PENDING", without_etag.update_quota, self.name, shadow=True)
+        newer = self.proxy({1: response(200, self.read() | {"later": 1}, 'ETag: "1"\r\n')})
+        self.connect(newer.url).update_quota(self.name, shadow=True)
+        self.assertEqual([body_of(one).get("later") for one in newer.requests[1:]], [1, None])
+        self.assertIs(self.read()["shadow"], True)
+
+    def test_unknown_settings_are_rejected(self):
+        self.assertIn("shard_size", str(self.fails("INVALID_ARGUMENT", self.client.update_pool, self.name, size=1)))
+        self.fails("INVALID_ARGUMENT", self.client.set_quota, self.name, rates="1/s", if_version=1)
+
+
+class DestructiveCallTest(AllowanceCase):
+    def test_a_wrong_argument_clears_nothing(self):
+        self.quota.take(3, key="a")
+        other = AsyncClient(self.member.url)
+        for client, finish in ((self.client, lambda result: result), (other, asyncio.run)):
+            for call, first, right in (
+                (client.quota(self.name).reset, "a", "only"),
+                (client.delete_quota, self.name, "keep_usage"),
+            ):
+                for wrong in ("per", "keep", "dry_run", "if_version"):
+                    with self.assertRaisesRegex(TypeError, f"'{wrong}'.* {right}="):
+                        finish(call(first, **{wrong: "day"}))
+                self.assertRaises(TypeError, call, first, "day")
+        for value in ("", 0, [], ["day"]):
+            self.fails("INVALID_ARGUMENT", self.quota.reset, "a", only=value)
+            self.fails("INVALID_ARGUMENT", self.client.delete_quota, self.name, keep_usage=value)
+        self.assertEqual(self.used(), {"a": 3})
