@@ -11,6 +11,7 @@ import {
   invalidValue,
   type KeyUsage,
   LIMITS,
+  SUBSCRIPTION_ID_PREFIX,
   withBillable,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
@@ -61,7 +62,7 @@ export function grantTokens(
     key: checkQuotaKey(key),
     tokens: operation.fields.tokens.check(tokens, 'tokens'),
     per: operation.fields.per.check(per, 'per'),
-    request: requestId(deps, 'grant', idempotencyKey),
+    request: requestId(deps, 'grant:', idempotencyKey),
     ...(plan !== undefined && { plan: checkName(plan, 'plan') }),
   }))
   return sendIfSupported(deps, callOptions, ALLOWANCES, {
@@ -88,14 +89,14 @@ export function subscribe(
     quota: checkName(name, 'name'),
     key: checkQuotaKey(key),
     plan: operation.fields.plan.check(options.plan, 'plan'),
-    request: requestId(deps, 'subscribe', options.idempotencyKey),
+    request: requestId(deps, SUBSCRIPTION_ID_PREFIX, options.idempotencyKey),
   }))
   return sendIfSupported(deps, callOptions, SUBSCRIPTIONS, { operation, args, ok: (reply) => reply })
 }
 
-function requestId(deps: MemberDeps, kind: 'grant' | 'subscribe', idempotencyKey: string | undefined): string {
+function requestId(deps: MemberDeps, prefix: string, idempotencyKey: string | undefined): string {
   if (idempotencyKey === undefined) return newAdjustmentId(deps)
-  return `${kind}:${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`
+  return `${prefix}${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`
 }
 
 export function setKeyAnchor(

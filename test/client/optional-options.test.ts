@@ -101,6 +101,9 @@ const usageList: Unset<Main.UsageListOptions> = {
 void ({ ...wait, after: _, limit: _ } satisfies Unset<Main.AssignmentListOptions>)
 void ({ ...admit, only: _ } satisfies Unset<Main.ResetOptions>)
 void ({ ...wait, keepUsage: _, ifVersion: _ } satisfies Unset<Main.DeleteQuotaOptions>)
+void ({ ...wait, ifVersion: _ } satisfies Unset<Main.QuotaChangeOptions>)
+void ({ ...wait, ifVersion: _ } satisfies Unset<Main.UpdateOptions>)
+void ({ ...wait, idempotencyKey: _ } satisfies Unset<Main.SubscribeOptions>)
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
 const poolInput: Unset<Main.PoolInput> = {
