@@ -41,6 +41,12 @@ export const OUTAGE_POLICY_REVISION = 5
 /** Adds `keySubscribe`. */
 export const SUBSCRIPTION_REVISION = 5
 
+/** Adds `ifVersion` to `quotaSet` and `quotaDelete`. */
+export const QUOTA_CONDITION_REVISION = 5
+
+/** Adds the number of takes that one request covers. */
+export const BATCH_COUNTS_REVISION = 5
+
 /** The newest revision that this release speaks. */
 export const REVISION = SUBSCRIPTION_REVISION
 
