@@ -107,7 +107,7 @@ class UpdateTest(AllowanceCase):
     def test_a_missing_permission_is_named(self):
         member, files, _ = secure_member()
         member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": 1, "perMs": 1000}])
-        for has, lacks in (("quota:read", "quota:set"), ("quota:set", "quota:read")):
+        for has, lacks in (("quota:read", "lacks quota set"), ("quota:set", "lacks quota read")):
             member.api("PUT", f"/v1/access/roles/{self.name}", rules=[{"prefix": "", "verbs": [has]}])
             key = member.api("POST", "/v1/access/keys", principal=self.name, roles=[self.name])["key"]
             client = self.connect(member.url, ca=files / "ca.crt", credential=key)

@@ -62,9 +62,8 @@ async def _write(transport: Transport, path: str, version: int, stored: Spec, sp
     """A newer member's read may have unknown fields. Its settings are written back; what it rejects is left out."""
     headers = {"Idempotency-Key": uuid.uuid4().hex, "If-Match": f'"{version}"'}
     while True:
-        reply = await transport.send(
-            Call("PUT", path, spec, headers, expect=("version",), logged=True), _left(deadline)
-        )
+        call = Call("PUT", path, spec, headers, expect=("version",), keeps_none=True, logged=True)
+        reply = await transport.send(call, _left(deadline))
         rejected = [field for field in spec if reply.rejects(field) and (field, spec[field]) in stored.items()]
         if not rejected:
             return reply

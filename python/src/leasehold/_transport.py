@@ -74,6 +74,8 @@ class Call:
     headers: dict[str, str] = field(default_factory=dict)
     expect: tuple[str, ...] = ()
     """The integer fields that a successful response must have."""
+    keeps_none: bool = False
+    """Fields of the body that are None are sent as null, instead of being omitted."""
     repeatable: bool = True
     """False if it must not be sent again once it may have been executed."""
     repeats_if_cut: int = 0
@@ -725,7 +727,7 @@ class Transport:
         return reply
 
     def _encode(self, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
-        fields = {name: value for name, value in (call.body or {}).items() if value is not None}
+        fields = {name: value for name, value in (call.body or {}).items() if value is not None or call.keeps_none}
         try:
             body = b"" if call.body is None else _JSON.encode(fields).encode()
         except (TypeError, ValueError) as error:
