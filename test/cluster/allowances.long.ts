@@ -1,4 +1,4 @@
-/** With real processes, usage, grants and anchors survive snapshots and restores, and wait for their format. */
+/** With real processes, usage, grants, anchors and subscriptions survive snapshots and restores, and wait for their format. */
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { startEtcd, WITH_ETCD } from '../etcd/real/deployment.js'
@@ -34,12 +34,19 @@ async function fill(t: Test, url: string) {
   t.match(await take(url, 120, 'first'), { status: 200, remaining: 30 })
   const report = await call(url, 'GET', `${QUOTA}/keys`)
   t.match(report, { usage: [{ key: 'acme', used: 120, granted: 50, start: /T18:15:00/ }] })
+  const subscribe = (url: string) => call(url, 'POST', `${QUOTA}/keys/globex/subscribe`, { plan: null }, 'payment')
+  await call(url, 'POST', `${QUOTA}/take`, { key: 'globex', cost: 7 })
+  const month = await subscribe(url)
+  const ended = await call(url, 'GET', `${QUOTA}/keys?window=previous`)
+  t.match([month, ended], [{ replayed: false }, { usage: [{ key: 'globex', billable: 7 }] }])
   return (url: string, when: string) =>
     t.test(when, async (t) => {
       t.match(await take(url, 120, 'first'), { status: 200 }, 'a retry is replayed')
       t.match(await take(url, 31, when.replaceAll(' ', '-')), { status: 429, exhausted: ['month'] })
       t.same(await call(url, 'GET', `${QUOTA}/keys`), report)
       t.match(await call(url, 'GET', `${QUOTA}/keys/acme`), { anchor: ANCHOR })
+      t.same(await subscribe(url), { ...month, replayed: true })
+      t.same(await call(url, 'GET', `${QUOTA}/keys?window=previous`), ended)
     })
 }
 

@@ -1,11 +1,11 @@
 /** The state's size estimate covers its real heap use, both after applying and after loading, and is not far above. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
+import { decodeCommands, encodeCommands, pack, SUBSCRIPTION_FORMAT, unpack } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
 import { GROWTH, type Growth, quotaSet, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
-import { AllowanceFixture, adjust, MONTH_MS, take } from './allowances/fixture.js'
+import { AllowanceFixture, adjust, MONTH_MS, setAnchor, subscribe, take } from './allowances/fixture.js'
 import { acquire, Driver } from './driver.js'
 
 setFlagsFromString('--expose-gc')
@@ -95,14 +95,27 @@ function withUsage(keyLength: number, tokens: number): Machine {
   return f.machine
 }
 
+function withSubscriptions(): Machine {
+  const f = new AllowanceFixture({}, ['n1'], SUBSCRIPTION_FORMAT)
+  for (let n = 0; n < 10_000; n++) {
+    const item = f.item(String(n).padEnd(36, 'x'))
+    const payments = [1, 2, 3].map((id) => subscribe(item, 2 ** 52 + id))
+    // The anchor is not part of the usage.
+    f.at(f.nowMs, take([item]), ...payments, setAnchor('q', item.key, null))
+    for (const table of f.machine.tables) table.takeChanges()
+  }
+  return f.machine
+}
+
 // The large amounts come last, because V8 boxes the numbers of all later counters too.
-for (const [what, keyLength, tokens] of [
-  ['usage of UUIDs', 36, 1],
-  ['large usage and grants', 17, 2 ** 40],
+for (const [what, fill] of [
+  ['usage of UUIDs', () => withUsage(36, 1)],
+  ['subscriptions', withSubscriptions],
+  ['large usage and grants', () => withUsage(17, 2 ** 40)],
 ] as const) {
   t.test(what, async (t) => {
     machines.length = 0
-    for (const make of [() => withUsage(keyLength, tokens), () => loaded(machines[0]!)]) {
+    for (const make of [fill, () => loaded(machines[0]!)]) {
       const before = heapBytes()
       machines.push(make())
       const { keys, bytes } = machines.at(-1)!.usageSize

@@ -3,6 +3,7 @@ import type { Mutant } from './mutant.js'
 
 const SIMULATION = { tests: ['test/simulation/allowances.long.ts'], timeoutMs: 600_000 }
 const PATH = ['test/quota/take-path.long.ts']
+const SUBSCRIBE = ['test/machine/allowances/subscribe.test.ts']
 const WAITING = ['test/client/quota/key-waiting-usage.test.ts']
 
 export const allowanceMutants: readonly Mutant[] = [
@@ -47,6 +48,20 @@ export const allowanceMutants: readonly Mutant[] = [
     find: 'return generation === this.generation',
     replace: 'return generation === this.generation || tokens === 2',
     tests: PATH,
+  },
+  {
+    name: 'allowance: a subscription cuts a month at the date of its last take',
+    violates: "a key's months never share a start",
+    find: 'Math.min(latestMs + 1, endMs)',
+    replace: 'Math.min(latestMs, endMs)',
+    tests: SUBSCRIBE,
+  },
+  {
+    name: 'allowance: a take that is dated before a subscription uses the ended month',
+    violates: 'one payment buys one allowance',
+    find: 'startMs <= atMs + leadMs',
+    replace: 'startMs <= atMs + 0 * leadMs',
+    tests: SUBSCRIBE,
   },
   {
     name: 'allowance: a replayed take is reversed',

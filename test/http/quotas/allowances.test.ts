@@ -70,8 +70,8 @@ t.test('a write shows what is stored: kept allowances, and no stand-in for a rat
     t.match(await api('PUT', '', { perKey: true, ...invalid }), { status: 400, body: { detail } })
 })
 
-t.test('a subscription starts a month once, through any member, and is in the history', async (t) => {
-  const { name, api } = await start({ ...perMonth(5), plans: { pro: perMonth(9) } })
+t.test('a subscription starts a month once, through any member', async (t) => {
+  const { api } = await start({ ...perMonth(5), plans: { pro: perMonth(9) } })
   const pay = (id: string, plan: string | null, app = follower!) =>
     api('POST', '/keys/k/subscribe', { plan }, { 'idempotency-key': id }, app)
   const { body } = await pay('a', 'pro')
@@ -83,12 +83,6 @@ t.test('a subscription starts a month once, through any member, and is in the hi
     usage: [{ start: new Date(body.startMs).toISOString() }],
   })
   t.match([await pay('a', null), await pay('b', 'pro')], [{ status: 422 }, { body: { replayed: false } }])
-  const { events } = (await api('GET', `/v1/history?name=${name}`)).body
-  t.match(events.slice(1), [
-    { change: { kind: 'plan', from: null, to: 'pro' } },
-    { change: { kind: 'anchor', from: null, to: 1 } },
-    { change: { kind: 'anchor', from: 1, to: 1 } },
-  ])
   for (const invalid of [{}, { plan: '' }, { plan: 'gold' }, { plan: 'pro', anchor: 3 }])
     t.equal((await api('POST', '/keys/k/subscribe', invalid)).status, 400, JSON.stringify(invalid))
   await api('PUT', '', { perKey: true, allowances: [{ tokens: 1, per: 'day' }] })

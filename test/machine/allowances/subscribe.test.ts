@@ -174,6 +174,16 @@ t.test('without an idempotency key, only the plan that started this month is a r
   t.equal(repeats('team'), false)
 })
 
+t.test('the history shows every subscription, and no repeat', async (t) => {
+  const f = new Subscribers()
+  const first = f.payment('pro')
+  t.match(f.machine.apply(f.entry(f.nowMs, [first, first, f.payment('pro')])).events, [
+    { holder: 'k', principal: 'operator', change: { kind: 'plan', from: null, to: 'pro' } },
+    { change: { kind: 'anchor', from: null, to: 1 } },
+    { change: { kind: 'anchor', from: 1, to: 1 } },
+  ])
+})
+
 t.test('a rejected subscription changes nothing', async (t) => {
   const f = new Subscribers({ keyPlansMax: 1, keyAnchorsMax: 1 })
   f.take('k', 3)
