@@ -117,3 +117,8 @@ t.test('a server that predates allowances is reported as too old', async (t) => 
   for (const line of ['set a --per-key --allowance 1/day', 'usage a', 'grant a k 1', 'key a k --anchor 2 --plan p'])
     t.match(await run(line), { code: 1, err: /the server is too old for allowances/ }, line)
 })
+
+t.test('quota subscribe retries a lost response, and reports an older server', async (t) => {
+  const { run } = await scripted(t, null, { status: 404, code: 'ROUTE_NOT_FOUND' })
+  t.match(await run('subscribe a k --plan p'), { code: 1, err: /too old for subscriptions/ })
+})

@@ -62,6 +62,24 @@ t.test("a key's limits are listed, and it gets grants and an anchor", async (t) 
   t.match(await run('__complete quota key api k --under-plan', ''), { out: 'pro\t\n' })
 })
 
+t.test('quota subscribe starts one month for each subscription', async (t) => {
+  await ok('quota set paid --per-key --allowance 10/month --plan-allowance pro=100/month')
+  await ok('quota take paid --key a/b --cost 3')
+  const subscribe = (flags: string) => run(`quota subscribe paid a/b ${flags}`)
+  const { out } = await subscribe('--plan pro')
+  t.match(out, /^subscribed a\/b\nplan +pro\nanchor +day \d+\nmonth +\S+Z to \S+Z\n$/)
+  t.match(await ok('quota take paid --key a/b --cost 5'), /95 of 100 left/)
+  t.equal((await subscribe('--plan pro')).out, out.replace(/.*/, 'already subscribed a/b; nothing was changed'))
+  t.match(JSON.parse(await ok('quota usage paid --json')), { plan: 'pro', billable: 5 })
+  t.match(JSON.parse(await ok('quota usage paid --json --previous')), { plan: null, billable: 3 })
+  for (const replayed of [false, true])
+    t.match(JSON.parse((await subscribe('--no-plan --idempotency-key pay-1 --json')).out), { plan: null, replayed })
+  t.match(await subscribe('--plan pro --idempotency-key pay-1'), { code: 1, err: /IDEMPOTENCY_MISMATCH/ })
+  t.match(await subscribe('--plan por'), { code: 1, err: /por/ })
+  for (const flags of ['--json', '--plan pro --no-plan']) t.match(await subscribe(flags), { code: 2, err: /either/ })
+  await ok('quota delete paid')
+})
+
 const FILE = `quotas:
   api:
     per-key: true

@@ -19,6 +19,7 @@ import { keyCommands } from './keys.js'
 import { get, listQuotas, top, watch } from './reads.js'
 import { KEEP_USAGE, keptText, recordsText } from './records.js'
 import { buildSpec, specChecks, specFlags, specOf } from './spec.js'
+import { subscribe } from './subscribe.js'
 import { take } from './take.js'
 import { update } from './update.js'
 import { buildUpdate, flagOf } from './update-flags.js'
@@ -118,6 +119,7 @@ export const quotaCommands: readonly Command[] = [
   remove,
   take,
   ...keyCommands,
+  subscribe,
   ...controlCommands,
   usage,
   assignments,

@@ -111,7 +111,7 @@ const key = command({
   notes: [
     'A key without an assigned plan is shown under the plan that its last denied take named, except with --json.',
     'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
-    'The month after it ends on the next anchor day, however soon. For a new subscription, also reset with --only month.',
+    'The month after it ends on the next anchor day, however soon. For a new subscription, use "quota subscribe".',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
