@@ -69,14 +69,14 @@ t.test('generated quotas are restored', async () => {
       await checkRestore('quota', name, linked, spec.perKey ? `${line} --per-key` : line)
     }
   })
-  await fc.assert(property, { numRuns: 20 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 t.test('generated pools are restored', async (t) => {
   const flags = fc.constantFrom('--forget 1m', '--class isolated', '--class stateless', '--sized-tenants-max 3')
   await fc.assert(
     fc.asyncProperty(pool, flags, (spec, line) => checkRestore('pool', 'web', spec, line)),
-    { numRuns: 25 },
+    { numRuns: 100 },
   )
   for (const size of [6, 2]) t.equal((await run(`pool set web --class isolated --shard-size ${size}`)).err, '')
 })

@@ -26,7 +26,13 @@ type WithoutDefaults<F extends Flags> = {
 /** The flags of `set` for an update, in which an omitted flag keeps the stored value. */
 export function withoutDefaults<F extends Flags>(flags: F): WithoutDefaults<F> {
   const entries = Object.entries(flags).map(([name, { default: _default, help, ...flag }]) => {
-    return [name, { ...flag, help: help.replace(/ \((default:|required) .*\)$/, '') }]
+    return [
+      name,
+      {
+        ...flag,
+        help: help.replace(/ \((default:|required) .*\)$/, '').replace('with --per-key', 'for a per-key quota'),
+      },
+    ]
   })
   return Object.fromEntries(entries)
 }
