@@ -62,14 +62,16 @@ t.test('generated quotas are restored', async () => {
     '--per-key --rate 7/s --burst 2 --plan on=1/s --plan-allowance y=1/day',
     '--per-key --allowance 1/day --time-zone Asia/Tokyo --key=-k=org',
   )
+  // A deleted quota keeps its old buckets, which limit further changes under its name.
+  let count = 0
   const property = fc.asyncProperty(quotaSets(), flags, async (specs, line) => {
     for (const [name, spec] of specs) {
       const keys = spec.keys.filter(([key]) => !key.includes('\0')).map(([key]) => [key, 'org'])
       const linked = { ...spec, keys, parent: spec.parent && 'org' }
-      await checkRestore('quota', name, linked, spec.perKey ? `${line} --per-key` : line)
+      await checkRestore('quota', `${name}${count++}`, linked, spec.perKey ? `${line} --per-key` : line)
     }
   })
-  await fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60, endOnFailure: true })
 })
 
 t.test('generated pools are restored', async (t) => {
