@@ -27,6 +27,8 @@ export interface Field {
 export interface ActionProps {
   /** The button's text, a verb: "Revoke". */
   readonly label: string
+  /** Joins the label and the name: "Change plan of acme". */
+  readonly preposition?: string
   /** The dialog's question, if the label and name do not form one. */
   readonly title?: string
   /** What the user must type. */
@@ -40,6 +42,8 @@ export interface ActionProps {
   /** Returns a warning to show instead of `done`, if the response shows that the goal was not reached. */
   readonly warning?: (response: unknown) => string | null
   readonly fields?: readonly Field[]
+  /** Returns why the values cannot be sent although each is valid, or null. */
+  readonly check?: (values: Values) => string | null
   /** Names the target of an action that must never happen twice. Its unknown outcome then outlives the dialog. */
   readonly onceFor?: string
   /** Sends the request. The attempt stays the same if the user retries after an unknown outcome. */
@@ -51,12 +55,14 @@ interface Outcome {
   readonly message: ComponentChildren
 }
 
+const verbOf = ({ label, preposition }: ActionProps): string => (preposition ? `${label} ${preposition}` : label)
+
 let open: (action: ActionProps) => void = () => {}
 
 /** A button that opens the confirmation. Render it only if the caller's roles allow the action. */
 export function Action(props: ActionProps): JSX.Element {
   return (
-    <button type="button" aria-label={`${props.label} ${visible(props.name)}`} onClick={() => open(props)}>
+    <button type="button" aria-label={`${verbOf(props)} ${visible(props.name)}`} onClick={() => open(props)}>
       {props.label}
     </button>
   )
@@ -104,7 +110,9 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
     return () => removeEventListener('hashchange', close)
   }, [])
   const isValid = fields.every((field) => !field.check?.(values[field.name]!))
-  const confirmed = isValid && typed.trim() === visible(name).trim()
+  const objection = isValid ? (action.check?.(values) ?? null) : null
+  const isReady = isValid && objection === null
+  const confirmed = isReady && typed.trim() === visible(name).trim()
   const isUnresolved = attempts.unresolved !== null
   const startOver = (): void => {
     attempts.discard()
@@ -124,7 +132,7 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
       const message = `${unknown ? 'It may or may not have happened' : 'Failed'}: ${visible((error as Error).message)}`
       // Closing the dialog does not cancel the request, and must not hide its failure.
       if (dialog.current?.open) setProblem(message)
-      else onOutcome({ tone: 'bad', message: `${label} ${visible(name)}. ${message}` })
+      else onOutcome({ tone: 'bad', message: `${verbOf(action)} ${visible(name)}. ${message}` })
     }
     setRunning(false)
     refreshAll()
@@ -135,7 +143,7 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
         <h2 id="action-title">
           {action.title ?? (
             <>
-              {label} <Text>{name}</Text>?
+              {verbOf(action)} <Text>{name}</Text>?
             </>
           )}
         </h2>
@@ -148,13 +156,13 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
             onChange={(value) => setValues({ ...values, [field.name]: value })}
           />
         ))}
-        {isValid && <p aria-live="polite">{action.describe?.(values) ?? action.children}</p>}
+        {isValid && <div aria-live="polite">{objection ?? action.describe?.(values) ?? action.children}</div>}
         <label class="field">
           <span>
             Type <Text>{name}</Text> to confirm
           </span>
           <input
-            autofocus={isValid}
+            autofocus={isReady}
             autocomplete="off"
             autocapitalize="off"
             spellcheck={false}

@@ -33,6 +33,9 @@ t.test("a window shows its days in the quota's zone, or its times if they are no
     // This day has 23 hours.
     ['2031-03-29T23:00Z', '2031-03-30T22:00Z', 'Europe/Berlin', 'Mar 30, 2031'],
     ['2031-03-01T03:30Z', '2031-03-01T04:30Z', 'Asia/Kolkata', 'Mar 1, 2031, 09:00 – 10:00'],
+    // A subscription ends a month at any time.
+    ['2031-03-01T00:00Z', '2031-03-17T14:05:09.123Z', 'UTC', 'Mar 1, 2031, 00:00 – Mar 17, 14:05'],
+    ['2031-03-01T00:00Z', '2031-03-01T00:00:30Z', 'UTC', 'Mar 1, 2031, 00:00 – 00:00'],
   ] as const)
     t.equal(formatWindow({ start, end }, zoneOf(zone)), expected)
 })
@@ -113,6 +116,7 @@ t.test('a change is described with its amounts', async (t) => {
     'took back 2,000 tokens for the month, took back 1 token for the day',
   )
   t.equal(describeChange({ kind: 'anchor', from: 31, to: null }), 'from day 31 to no anchor')
+  t.equal(describeChange({ kind: 'anchor', from: 3, to: 3 }), 'started a new month')
   t.equal(
     describeChange({ kind: 'erased', usage: 2, plans: 1, anchors: 0 }),
     'Erased the usage of 2 keys, 1 assigned plan and 0 anchors',

@@ -29,7 +29,7 @@ const CHANGE_LABELS: Partial<Record<QuotaChange['kind'], string>> = {
   reset: 'Usage reset',
   grant: 'Token grant',
   plan: 'Plan changed',
-  anchor: 'Anchor changed',
+  anchor: 'Anchor set',
   // Its page shows what was kept.
   kept: 'Quota deleted',
 }
@@ -92,6 +92,8 @@ export function describeChange(change: QuotaChange): string {
     case 'plan':
       return visible(`from ${change.from ?? 'no plan'} to ${change.to ?? 'no plan'}`)
     case 'anchor': {
+      // Only a subscription records an anchor that stays the same.
+      if (change.from === change.to) return 'started a new month'
       const day = (anchor: number | null): string => (anchor === null ? 'no anchor' : `day ${anchor}`)
       return `from ${day(change.from)} to ${day(change.to)}`
     }

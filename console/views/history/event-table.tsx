@@ -2,6 +2,7 @@
 import type { JSX } from 'preact'
 import { href } from '../../app/route.js'
 import { Badge } from '../../ui/notice.js'
+import { SettingChanges } from '../../ui/setting-changes.js'
 import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { Time } from '../../ui/time.js'
@@ -9,10 +10,12 @@ import { keyHref } from '../quotas/usage/parts.js'
 import { type AnyEvent, describeEvent, detailsOf } from './describe-event.js'
 import { startingAt } from './filters.js'
 
+const BRIEF_CHANGES_MAX = 2
+
 interface Props {
   readonly label: string
   readonly events: readonly AnyEvent[]
-  /** Omits the principal and the milliseconds. */
+  /** Omits the principal, the milliseconds and most changed settings. */
   readonly brief?: boolean
 }
 
@@ -32,7 +35,7 @@ export function EventTable({ label, events, brief = false }: Props): JSX.Element
           { title: 'Time', cell: time },
           { title: 'Event', cell: badge },
           { title: 'Name', cell: object },
-          { title: 'Details', cell: details },
+          { title: 'Details', cell: (event) => details(event, brief) },
           !brief && { title: 'Principal', cell: (event) => 'seq' in event && <Text>{event.principal}</Text> },
         ]}
       />
@@ -52,7 +55,9 @@ function object(event: AnyEvent): JSX.Element {
   return section === null ? text : <a href={href(section, { name })}>{text}</a>
 }
 
-function details(event: AnyEvent): JSX.Element | null {
+function details(event: AnyEvent, brief: boolean): JSX.Element | null {
+  if ('seq' in event && event.settings?.changes.length)
+    return <SettingChanges {...event.settings} linesMax={brief ? BRIEF_CHANGES_MAX : undefined} />
   const [before, subject, after] = detailsOf(event)
   if (before + subject === '') return null
   const text = subject !== '' && <Text>{subject}</Text>

@@ -8,6 +8,7 @@ import { useMay } from '../../app/identity.js'
 import { Action, type ActionProps, type Field } from '../../ui/action.js'
 import type { Values } from '../../ui/attempt.js'
 import { formatDuration, formatNumber } from '../../ui/format.js'
+import { PlanAction } from './limit-actions.js'
 import { countedPeriods, fitsInPath, hasRates, type Quota } from './model.js'
 import { describeGrant, describeReset, EVERY, resetScopes } from './usage/adjustments.js'
 import { capitalize, currentWindowName, parseGrant } from './usage/model.js'
@@ -96,6 +97,7 @@ export function KeyActions({ view }: { view: KeyView }): JSX.Element | null {
   if (state.data === undefined) return null
   return (
     <>
+      {mayAdjust && <PlanAction quota={quota} quotaKey={quotaKey} assigned={state.data.plan} />}
       {mayAdjust && <GrantAction view={view} />}
       {mayAdjust && <ResetAction view={view} />}
       <BlockAction name={quota.name} quotaKey={quotaKey} isBlocked={state.data.blockedMs !== undefined} />

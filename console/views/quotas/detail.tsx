@@ -2,12 +2,14 @@
 import type { JSX } from 'preact'
 import { type ApiError, get, path } from '../../api/request.js'
 import { type Poll, usePoll } from '../../api/use-poll.js'
+import { useMay } from '../../app/identity.js'
 import { href, type ViewProps } from '../../app/route.js'
 import { formatDuration } from '../../ui/format.js'
 import { Empty, Page } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
 import { PauseAction } from './actions.js'
+import { LimitAction } from './limit-actions.js'
 import type { Quota } from './model.js'
 import { QuotaBadges, QuotaLink } from './parts.js'
 import { PerKeyQuota } from './per-key.js'
@@ -34,6 +36,7 @@ export function QuotaDetail({ name, params }: ViewProps & { name: string }): JSX
   const { view, key } = params
   const poll = usePoll<Quota>(path`quotas/${name}`)
   const ancestor = usePausedAncestor(poll.data)
+  const maySet = useMay()('quota:set', name)
   const isDeleted = poll.error?.code === 'QUOTA_NOT_FOUND'
   const kept = useHasKeptRecords(isDeleted || poll.data?.perKey === false ? name : null)
   if (view === 'key' && key && poll.data?.perKey) return <KeyPage key={key} quota={poll.data} quotaKey={key} />
@@ -55,7 +58,14 @@ export function QuotaDetail({ name, params }: ViewProps & { name: string }): JSX
       title={name}
       parent={{ title: 'Quotas', href: href('quotas') }}
       badges={poll.data && <QuotaBadges quota={poll.data} />}
-      actions={poll.data && <PauseAction quota={poll.data} pausedAncestor={ancestor} />}
+      actions={
+        poll.data && (
+          <>
+            {maySet && !poll.data.perKey && <LimitAction quota={poll.data} plan={null} />}
+            <PauseAction quota={poll.data} pausedAncestor={ancestor} />
+          </>
+        )
+      }
     >
       <Loaded poll={poll} missing={['QUOTA_NOT_FOUND', missing]}>
         {(quota) => (

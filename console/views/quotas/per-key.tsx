@@ -3,6 +3,7 @@ import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
+import { useMay } from '../../app/identity.js'
 import { href, type ViewProps } from '../../app/route.js'
 import { formatCount, formatDuration, formatNumber } from '../../ui/format.js'
 import { Card, Empty, Meter } from '../../ui/layout.js'
@@ -12,6 +13,7 @@ import { Pager, Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, useMayControl } from './actions.js'
 import { KeyLookup } from './key-lookup.js'
+import { LimitAction } from './limit-actions.js'
 import {
   burstOf,
   formatCounted,
@@ -157,6 +159,7 @@ function Keys({ label, quota, top }: { label: string; quota: Quota; top: Top }):
 }
 
 function Plans({ quota }: { quota: Quota }): JSX.Element {
+  const maySet = useMay()('quota:set', quota.name)
   const zone = hasAllowances(quota) ? `. Calendar windows are in ${quota.timeZone ?? 'UTC'}` : ''
   const burst = (plan: string | null): string => {
     const { bandwidths } = planOf(quota, plan)
@@ -172,6 +175,7 @@ function Plans({ quota }: { quota: Quota }): JSX.Element {
           { title: 'Plan', cell: (plan) => (plan === null ? 'Default' : <Text>{plan}</Text>) },
           { title: 'Limit per key', cell: (plan) => formatPlan(planOf(quota, plan)) },
           { title: 'Burst', kind: 'number', cell: burst },
+          maySet && { title: 'Actions', kind: 'actions', cell: (plan) => <LimitAction quota={quota} plan={plan} /> },
         ]}
       />
     </Card>

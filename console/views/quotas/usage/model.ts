@@ -79,7 +79,7 @@ export function formatWindow({ start, end }: Pick<UsageRow, 'start' | 'end'>, { 
   const dated = (date: Date): string => `${day(date)}, ${date.getUTCFullYear()}`
   const clock = (date: Date): string => date.toJSON().slice(11, 16)
   const [from, to] = [shown(start), shown(end)]
-  if (clock(from) !== '00:00' || clock(to) !== '00:00')
+  if (from.getTime() % DAY_MS !== 0 || to.getTime() % DAY_MS !== 0)
     return `${dated(from)}, ${clock(from)} – ${dated(to) === dated(from) ? '' : `${day(to)}, `}${clock(to)}`
   const last = new Date(to.getTime() - DAY_MS)
   if (dated(last) === dated(from)) return dated(from)

@@ -1,0 +1,80 @@
+/** Converts between a quota's limits and the text of the form that changes them. */
+import {
+  type Allowance,
+  allowanceText,
+  type Bandwidth,
+  checkBandwidth,
+  checkQuotaSpec,
+  invalidArgument,
+  parseAllowance,
+  periodText,
+  QUOTA_DEFAULTS,
+  type QuotaSpec,
+  quotaSettingChanges,
+  rateText,
+  type SettingChange,
+  shownSpec,
+  unitlessRateWarning,
+  updateQuotaSpec,
+} from '@leasehold/protocol'
+import { planOf, type Quota } from './model.js'
+
+/** Lists such as `10/s:20, 600/m` and `1000/month`. */
+export interface LimitTexts {
+  readonly rates: string
+  readonly allowances: string
+}
+
+export function limitTexts(quota: Quota, plan: string | null): LimitTexts {
+  const { bandwidths, allowances = [] } = planOf(quota, plan)
+  return { rates: bandwidths.map(rateText).join(', '), allowances: allowances.map(allowanceText).join(', ') }
+}
+
+/** A comma without a space separates nothing, so that `1,000/m` is rejected as a whole. */
+const itemsOf = (text: string): string[] => text.split(/,?\s+|,$/).filter((item) => item !== '')
+
+export const parseRates = (text: string): Bandwidth[] =>
+  itemsOf(text).map((item) => {
+    if (unitlessRateWarning(item) !== null) throw invalidArgument(`${item} needs a unit of time: s, m, h or d`)
+    return checkBandwidth(item, 'a rate')
+  })
+
+export const parseAllowances = (text: string): Allowance[] =>
+  itemsOf(text).map((item) => parseAllowance(item, 'an allowance'))
+
+/** Throws if a newer member returned a field that this page does not know, because writing would reset it. */
+const specOf = ({ name, version, available, outstanding, pausedMs, ...spec }: Quota): QuotaSpec => checkQuotaSpec(spec)
+
+/** The spec in which the plan, or for null the quota itself, has exactly these limits. Throws ProtocolError. */
+export function editLimits(
+  quota: Quota,
+  plan: string | null,
+  texts: Partial<LimitTexts>,
+): { readonly spec: QuotaSpec; readonly changes: readonly SettingChange[] } {
+  const bandwidths = parseRates(texts.rates ?? '')
+  const allowances = parseAllowances(texts.allowances ?? '')
+  if (bandwidths.length + allowances.length === 0) throw invalidArgument('enter at least one limit')
+  const old = planOf(quota, plan)
+  const update = {
+    ...(bandwidths.length > 0 && { bandwidths }),
+    ...(allowances.length > 0 && { allowances }),
+    removeBandwidths: old.bandwidths
+      .filter(({ perMs }) => !bandwidths.some((kept) => kept.perMs === perMs))
+      .map(({ perMs }) => periodText(perMs)),
+    removeAllowances: old.allowances
+      ?.map(({ per }) => per)
+      .filter((per) => !allowances.some((kept) => kept.per === per)),
+  }
+  const before = specOf(quota)
+  const after = updateQuotaSpec(before, plan === null ? update : { plans: { [plan]: update } })
+  return { spec: shownSpec(after), changes: quotaSettingChanges(before, after) }
+}
+
+/** What changes for a key that moves between two plans. Null stands for the quota's own limits. */
+export function planChanges(quota: Quota, from: string | null, to: string | null): SettingChange[] {
+  const limitsUnder = (plan: string | null): QuotaSpec => {
+    const { bandwidths, allowances = [] } = planOf(quota, plan)
+    return { ...QUOTA_DEFAULTS, bandwidths, allowances }
+  }
+  return [{ setting: 'plan', from, to }, ...quotaSettingChanges(limitsUnder(from), limitsUnder(to))]
+}

@@ -1,0 +1,50 @@
+/** What the forms for a limit and for a key's plan show and send. */
+
+import { editLimits, limitTexts, planChanges } from '@leasehold/console/views/quotas/limit-edit.js'
+import type { Quota } from '@leasehold/console/views/quotas/model.js'
+import { checkQuotaSpec, settingChangeText, shownSpec } from '@leasehold/protocol'
+import t from '#tap'
+
+const spec = checkQuotaSpec({
+  bandwidths: ['10/s:20', '60/m'],
+  perKey: true,
+  whenUnavailable: 'allow',
+  timeZone: 'Asia/Tokyo',
+  keys: [['vip', 'other']],
+  plans: { pro: { allowances: ['0/day', '100000000000000/month'] }, odd: { bandwidths: ['1/ms', '1/2678399.999s'] } },
+})
+const quota: Quota = { name: 'api', version: 3, available: 0, outstanding: 0, pausedMs: 5, ...shownSpec(spec) }
+const edit = (plan: string | null, rates: string, allowances = ''): string[] =>
+  editLimits(quota, plan, { rates, allowances }).changes.map(settingChangeText)
+
+t.test('the limits become exactly those of the text, and nothing else changes', async (t) => {
+  for (const plan of [null, 'pro', 'odd']) t.same(editLimits(quota, plan, limitTexts(quota, plan)).changes, [])
+  t.same(edit(null, ' 120/min  10/s:20,'), ['rate: 60/m -> 120/m'])
+  t.same(edit(null, '10/s'), ['rate: 10/s:20 -> 10/s', 'rate: 60/m -> (none)'])
+  t.same(edit('odd', '', '5/week'), [
+    'plans.odd.rate: 1/ms -> (none)',
+    'plans.odd.rate: 1/2678399.999s -> (none)',
+    'plans.odd.allowance: (none) -> 5/week',
+  ])
+  t.same(editLimits(quota, 'pro', { rates: '1/s' }).spec.plans.pro!.allowances, [], 'a removal is explicit')
+})
+
+t.test('bad input is rejected', async (t) => {
+  for (const [rates, allowances, message] of [
+    ['', ' ', /at least one limit/],
+    ['1,000/m', '', /a rate must be .*1,000\/m/],
+    ['1 500/m', '', /a rate must be/],
+    ['5/900', '', /needs a unit of time/],
+    ['5/month', '', /use an allowance/],
+    ['0/s', '', /TOKENS must be/],
+    ['1/m 2/60s', '', /twice/],
+    ['1/s 1/m 1/h 1/d 1/2d', '', /1 to 4/],
+    ['', '5/year', /an allowance must be/],
+  ] as const)
+    t.throws(() => edit(null, rates, allowances), { message })
+  t.throws(() => editLimits({ ...quota, later: 1 } as Quota, null, { rates: '1/s' }), { message: /^later is not/ })
+})
+
+t.test('a removed plan has the default limits', async (t) => {
+  t.same(planChanges(quota, 'gone', null), [{ setting: 'plan', from: 'gone', to: null }])
+})

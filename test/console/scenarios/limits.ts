@@ -1,0 +1,82 @@
+/** The forms that change a limit and a customer's plan, and the history of those changes. */
+import type { Test } from 'tap'
+import { type ConsoleFixture, signIn } from '../fixture.js'
+
+export async function changeLimitAndPlan(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const { client } = fixture
+  const plans = { pro: { bandwidths: ['600/m'], allowances: ['9000/month'] } } as const
+  const spec = { perKey: true, bandwidths: ['60/m'], timeZone: 'Asia/Tokyo', plans } as const
+  await client.setQuota('limits/api', spec)
+  const rules = [{ prefix: 'limits/', verbs: ['quota:read', 'quota:set', 'history:read'] }] as const
+  const { key, principal } = await fixture.createKey(rules)
+  const page = await fixture.open('#/quotas?name=limits%2Fapi&key=acme', { role: 'none' })
+  await signIn(page, key)
+  const dialog = page.getByRole('dialog')
+  const submit = dialog.locator('[type=submit]')
+  const shown = () => dialog.getByRole('listitem').allInnerTexts()
+  const open = async (what: string, name: string): Promise<void> => {
+    await page.getByRole('button', { name: `Change ${what} of ${name}` }).click()
+    await dialog.getByLabel('to confirm').fill(name)
+  }
+  const confirm = async (): Promise<void> => {
+    await submit.click()
+    await dialog.waitFor({ state: 'detached' })
+  }
+  const failsWith = async (message: RegExp): Promise<void> => {
+    await submit.click()
+    await dialog.getByText(message).waitFor()
+  }
+
+  await open('limits', 'pro')
+  t.ok(await submit.isDisabled(), 'nothing differs')
+  await dialog.getByLabel('Rates').fill('1,000/m')
+  await dialog.getByText('A rate must be').waitFor()
+  t.ok(await submit.isDisabled(), 'bad input')
+  await dialog.getByLabel('Rates').fill('900/m')
+  t.same(await shown(), ['plans.pro.rate: 600/m → 900/m'])
+  await client.setQuota('limits/api', { ...spec, shadow: true })
+  await page.getByText('In shadow mode').waitFor()
+  await failsWith(/^Failed: the quota has changed since/)
+  await fixture.audit(t, page)
+  await dialog.getByRole('button', { name: 'Cancel' }).click()
+
+  await open('limits', 'pro')
+  await dialog.getByLabel('Rates').fill('')
+  await dialog.getByLabel('Allowances').fill('20000/month')
+  await page.route('**/v1/quotas/*', async (route) => {
+    if (route.request().method() !== 'PUT') return route.continue()
+    await route.fetch()
+    return route.abort()
+  })
+  await failsWith(/^It may or may not have happened/)
+  await page.unrouteAll({ behavior: 'wait' })
+  // The retry must not conflict with the write whose response was lost.
+  await confirm()
+  await page.getByRole('table', { name: 'Plans' }).getByText('20,000').waitFor()
+
+  await open('plan', 'acme')
+  await dialog.getByRole('combobox').selectOption('pro')
+  t.same(await shown(), ['plan: none → pro', 'rate: 60/m → none', 'allowance: none → 20000/month'])
+  await fixture.api('PUT', `access/roles/${principal}`, {
+    rules: [{ prefix: 'limits/', verbs: ['quota:read'] }],
+    principals: [principal],
+  })
+  await failsWith(/^Failed: \S+ lacks quota set on limits\/api/)
+  await fixture.api('PUT', `access/roles/${principal}`, { rules, principals: [principal] })
+  await confirm()
+  await page.locator('.quota-key dd').first().getByText('pro', { exact: true }).waitFor()
+  await open('plan', 'acme')
+  await dialog.getByRole('combobox').selectOption('')
+  await confirm()
+
+  await page.evaluate('location.hash = "#/history"')
+  const details = page.locator('td[data-label=Details]')
+  await details.nth(4).waitFor()
+  t.same((await details.allInnerTexts()).slice(0, 4), [
+    'acme: from pro to no plan',
+    'acme: from no plan to pro',
+    'plans.pro.rate: 600/m → none\nplans.pro.allowance: 9000/month → 20000/month',
+    'shadow: false → true',
+  ])
+  await fixture.audit(t, page)
+}
