@@ -8,8 +8,15 @@ import type {
   PoolEvent,
   QuotaChange,
   QuotaEvent,
+  SettingChange,
 } from '@leasehold/protocol'
-import { fencingToken, historySeq, USAGE_RECORD_FORMAT } from '@leasehold/protocol'
+import {
+  boundedSettings,
+  fencingToken,
+  historySeq,
+  SETTING_HISTORY_FORMAT,
+  USAGE_RECORD_FORMAT,
+} from '@leasehold/protocol'
 import type { MetaTable } from './cluster/meta.js'
 import type { Entry } from './entry.js'
 import type { Lease } from './leases/lease.js'
@@ -72,6 +79,18 @@ export class EventRecorder {
   /** Emits a pool event. `holder` is the affected worker or tenant, if any. */
   emitPool(type: PoolEvent, name: string, holder: string, token: number, principal: string): void {
     this.#emitOther({ type, name, holder, cause: 'pool', principal }, token)
+  }
+
+  /** Emits the event of a new or changed spec. */
+  emitSpec(
+    kind: 'quota' | 'pool',
+    name: string,
+    version: number,
+    principal: string,
+    changes: readonly SettingChange[],
+  ): void {
+    const event = this.#emitOther({ type: `${kind}Set`, name, holder: '', cause: kind, principal }, version)
+    if (this.#meta.row.format >= SETTING_HISTORY_FORMAT) Object.assign(event, { settings: boundedSettings(changes) })
   }
 
   /** Emits an event for an API key or a role. Its `token` is the log index of the change. */

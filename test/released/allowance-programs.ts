@@ -9,6 +9,7 @@ import {
   type ChainedEvent,
   type ChainVerifier,
   type EventBody,
+  SETTING_HISTORY_FORMAT,
   USAGE_RECORD_FORMAT,
 } from '@leasehold/protocol'
 import t from '#tap'
@@ -96,7 +97,8 @@ t.test('usage by plan, and events with details', async (t) => {
   await current.quota('q').reserve(200, { key: 'acme' })
   await current.grantTokens('q', 'acme', 7)
   await current.setKeyAnchor('q', 'acme', 5)
-  const detailed = (await current.listUsage('q')).usage[0]!
+  const { billable, ...listed } = (await current.listUsage('q')).usage[0]!
+  const detailed = { ...listed, plans: listed.plans.map(({ billable, ...part }) => part) }
   const { reserved, cleared, clearedReserved, plans, ...row } = detailed
   t.strictSame([row.used, reserved, cleared, clearedReserved, plans.length], [204, 200, 30, 30, 2])
   for (const [at, client] of released.entries()) {
@@ -118,10 +120,15 @@ t.test('usage by plan, and events with details', async (t) => {
   const changesOf = (events: readonly Pick<EventBody, 'change'>[]) => events.map(({ change }) => change)
   const seen = await watches
   t.strictSame(changesOf(seen[0]!), changes)
+  t.match(seen[0]![0], { settings: { omitted: 0 } })
   for (const [at, client] of [current, ...released].entries()) {
     const version = RELEASES[at - 1]?.version ?? 'this version'
-    const hasDetails = at === 0 || RELEASES[at - 1]!.format >= USAGE_RECORD_FORMAT
-    const expected = hasDetails ? seen[0] : seen[0]!.map(({ change, ...event }) => event)
+    const knows = (format: number) => at === 0 || RELEASES[at - 1]!.format >= format
+    const expected = seen[0]!.map(({ change, settings, ...event }) => ({
+      ...event,
+      ...(change && knows(USAGE_RECORD_FORMAT) && { change }),
+      ...(settings && knows(SETTING_HISTORY_FORMAT) && { settings }),
+    }))
     t.strictSame(seen[at], expected, `the watch of ${version}`)
     t.strictSame((await client.history().next()).value?.events, expected, `the history of ${version}`)
   }

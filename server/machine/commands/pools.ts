@@ -7,6 +7,7 @@ import {
   type PoolSet,
   type PoolSpec,
   poolFields,
+  poolSettingChanges,
   type Reply,
   routingFields,
   WORKER,
@@ -52,6 +53,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   if (conflict !== null) return rejected('POOL_CONFLICT', conflict)
   const same = before !== null && specText(before.spec) === specText(spec)
   if (same) return succeeded(state, 'pool', before.version, record)
+  const changes = poolSettingChanges(before?.spec ?? null, spec)
   const pool = before ?? newPool(name, state.nextToken(), state.meta.row.index, spec)
   if (before === null) pools.add(pool)
   else {
@@ -68,7 +70,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
     reconcile(state, pool)
     pools.table.touch(pool)
   }
-  state.events.emitPool('poolSet', name, '', pool.version, principal)
+  state.events.emitSpec('pool', name, pool.version, principal, changes)
   return succeeded(state, 'pool', pool.version, record)
 }
 

@@ -15,6 +15,7 @@ import {
   type QuotaSet,
   type QuotaSpec,
   quotaFields,
+  quotaSettingChanges,
   RATE_FORMAT,
   type Reply,
   RIGHTS_FORMAT,
@@ -105,6 +106,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   if (row === undefined && quotas.table.size >= limits.quotasMax) return atClusterLimit('quota', limits.quotasMax)
   const conflict = findConflict(state, name, spec, command)
   if (conflict !== null) return rejected('QUOTA_CONFLICT', conflict)
+  const changes = quotaSettingChanges(before?.spec ?? null, spec)
   const quota = row ?? newQuota(name, spec, exact, state.time.nowMs)
   if (row !== undefined) {
     quotas.refill(quota)
@@ -130,7 +132,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   quota.version = state.nextToken()
   if (before === null && exact) quota.made = quota.version
   quotas.markDirty(quota)
-  state.events.emitQuota('quotaSet', name, quota.version, principal)
+  state.events.emitSpec('quota', name, quota.version, principal, changes)
   return succeeded(state, 'quota', quota.version, record)
 }
 

@@ -42,6 +42,7 @@ t.test('each change to a key has its details', async (t) => {
   t.strictSame(detailsIn(await ok('history api --holder acme')), ofKey)
   t.strictSame(detailsIn(await ok('history --holder acme --tail 2')), ofKey.slice(-2))
   t.strictSame(detailsIn(await ok('history --holder acme-2')), ['plan set to pro'])
+  t.match(detailsIn(await ok('history api'))[0], /^allowance: \(none\) -> 1000\/day, .*, perKey: \(none\) -> true, /)
   t.notMatch(await ok('history --holder nobody'), /quotaSet/)
   t.strictSame(detailsIn(await ok('history --type quotaDeleted')), [
     'kept the usage of 1 key, 1 assigned plan and 1 anchor',
@@ -53,6 +54,7 @@ t.test('each change to a key has its details', async (t) => {
   const event: EventBody = JSON.parse(await ok('history --holder acme-2 --json'))
   t.strictSame(event.change, { kind: 'plan', from: null, to: 'pro' })
   t.strictSame(cellsWithPrincipal(event).slice(-2), ['plan set to pro', event.principal])
+  t.match(eventCells({ ...event, change: { kind: 'anchor', from: 3, to: 3 } }).at(-1), /: started a new month$/)
   const later = { ...event, change: { kind: 'later' } } as unknown as EventBody
   t.equal(eventCells(later).at(-1), `by ${event.principal}: {"kind":"later"}`)
 })

@@ -9,7 +9,7 @@ import type {
   QuotaSet,
   Reply,
 } from '@leasehold/protocol'
-import { ERRORS, OFFERED, OK, quotaFields } from '@leasehold/protocol'
+import { boundedSettings, ERRORS, OFFERED, OK, quotaFields, quotaSettingChanges } from '@leasehold/protocol'
 import {
   type Delay,
   drop,
@@ -234,8 +234,10 @@ export class ModelGrants extends ModelMemory {
     if (before?.text === text) return { code: OK, fields: [before.version, false] }
     this.copyPoolEvents()
     const version = ++this.token
-    this.quotas.set(name, { text, version, parent: spec.parent })
+    this.quotas.set(name, { text, version, parent: spec.parent, spec })
     this.quotaEvent('quotaSet', name, '', principal)
+    const settings = boundedSettings(quotaSettingChanges(before?.spec ?? null, spec))
+    if (this.format >= 7) Object.assign(this.events.at(-1)!, { settings })
     return { code: OK, fields: [version, false] }
   }
 

@@ -1,5 +1,5 @@
 /** The state of the naive model (model.ts), with its tombstones, records and ack marks. All lookups scan arrays. */
-import type { Acquire, Configuration, LossReason, Reply, RequestToken } from '@leasehold/protocol'
+import type { Acquire, Configuration, LossReason, QuotaSpec, Reply, RequestToken } from '@leasehold/protocol'
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import type { Entry, MachineLimits } from '@leasehold/server/machine'
 
@@ -98,7 +98,7 @@ export class ModelMemory {
   holdAtMs = Number.NEGATIVE_INFINITY
   token = 0
   offerExtensionMs = 0
-  readonly quotas = new Map<string, { text: string; version: number; parent: string | null }>()
+  readonly quotas = new Map<string, { text: string; version: number; parent: string | null; spec: QuotaSpec }>()
   /** By quota and key. `endings` counts the resumes or unblocks. */
   readonly suspensions = new Map<string, { endMs: number; recordedEndMs: number; endings: number }>()
   waiterIds = 0

@@ -113,9 +113,12 @@ export function eventOf(seq: number, name = `lease/${seq % 7}`): HistoryEvent {
   }
 }
 
-/** Gives one event in 13 a `change`, so that some segments have one and others do not. */
-export const withSomeChanges = (event: HistoryEvent): HistoryEvent =>
-  event.seq % 13 === 0 ? { ...event, change: { kind: 'reset', tokens: { month: event.seq } } } : event
+/** Gives one event in 13 a `change` or `settings`, so that some segments have one and others do not. */
+export function withSomeChanges(event: HistoryEvent): HistoryEvent {
+  if (event.seq % 26 === 0)
+    return { ...event, settings: { changes: [{ setting: 'rate', from: null, to: '1/s' }], omitted: event.seq } }
+  return event.seq % 13 === 0 ? { ...event, change: { kind: 'reset', tokens: { month: event.seq } } } : event
+}
 
 /** Opens a bootstrapped disk. A failed write rejects the pending `flush`. */
 export async function openOn(disk: Disk, tables: readonly StoredTable[] = []) {
