@@ -4,6 +4,7 @@ import {
   ALLOWANCES_REVISION,
   type CommandOperation,
   hasAllowanceFields,
+  QUOTA_CONDITION_REVISION,
   type QueryOperation,
   type QuotaSpec,
   SUBSCRIPTION_REVISION,
@@ -36,7 +37,7 @@ export const SUBSCRIPTIONS: Feature = {
 }
 export const CONDITIONS: Feature = {
   name: 'updateQuota(), or ifVersion for a quota',
-  revision: SUBSCRIPTION_REVISION,
+  revision: QUOTA_CONDITION_REVISION,
   releases: '0.6.0 or later',
 }
 

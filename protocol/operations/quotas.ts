@@ -53,7 +53,7 @@ const QUOTA_SPEC: Field<QuotaSpec> = {
   }),
   formatOf: formatOfQuota,
 }
-/** In a session, it requires SUBSCRIPTION_REVISION. */
+/** In a session, it requires QUOTA_CONDITION_REVISION. */
 const CONDITION = trailing(IF_VERSION, { format: CONDITION_FORMAT })
 export const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
 const DURATION_MS = integer(0, LIMITS.suspensionMsMax, 'How long to reject takes; 0 ends the pause or the block')
