@@ -19,6 +19,8 @@ import { PoolApi } from './pool/pool-api.js'
 import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './pool/types.js'
 import { AbandonedTakes } from './quota/abandoned-takes.js'
 import { grantTokens, listAssignments, listUsage, setKeyAnchor, subscribe } from './quota/allowance-requests.js'
+import { Breaker } from './quota/breaker.js'
+import { BREAKER } from './quota/internals.js'
 import type { Quota } from './quota/quota.js'
 import { QuotaApi } from './quota/quota-api.js'
 import type {
@@ -76,6 +78,7 @@ interface ClientCore extends Core {
   readonly watches: WatchRegistry
   readonly poolFrames: PoolFrameRouter
   readonly abandonedTakes: AbandonedTakes
+  readonly breaker: Breaker
   /** Receives what concerns quotas, once the client has set it. */
   readonly quotas: { api: QuotaApi | null }
   readonly reassemble: () => ClientCore
@@ -99,6 +102,11 @@ export class Client extends LeaseClient {
     this.#quotas = new QuotaApi(core)
     core.quotas.api = this.#quotas
     this.#pools = new PoolApi(core)
+  }
+
+  /** Internal. */
+  [BREAKER](): Breaker {
+    return this.#core.breaker
   }
 
   /**
@@ -547,7 +555,8 @@ function assembleWithStreams(setup: Setup): ClientCore {
     hasPools: () => poolFrames.hasReceivers,
   })
   const abandonedTakes = new AbandonedTakes(core)
-  return { ...core, watches, poolFrames, quotas, abandonedTakes, reassemble: () => assembleWithStreams(setup) }
+  const breaker = new Breaker(core)
+  return { ...core, watches, poolFrames, quotas, abandonedTakes, breaker, reassemble: () => assembleWithStreams(setup) }
 }
 
 /**

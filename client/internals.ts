@@ -3,6 +3,7 @@
 export { Grant } from './lease/grant.js'
 export { PoolMapState, STALE_MS } from './pool/map-state.js'
 export { ShardCache, ShardTable } from './pool/shard-table.js'
+export { responseTo } from './quota/outage-policy.js'
 export { PROBE_EVERY_MS, RetryBudget } from './rpc/retry-budget.js'
 export { ClockRateMonitor } from './time/clock-rate-monitor.js'
 export { type Clocks, Timeline, type Timer } from './time/clocks.js'

@@ -2,12 +2,15 @@
 
 import type { LeaseholdError } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
+import type { Breaker } from './breaker.js'
 import type { KeyQueues } from './key-queues.js'
 import type { Reservation } from './reservation.js'
-import type { Admission, TryTakeResult } from './types.js'
+import type { Admission, AdmitOptions, TryTakeResult } from './types.js'
 
 /** A registered symbol, because the middleware may come from another copy of this library than the client. */
 export const INTERNALS: unique symbol = Symbol.for('leasehold.quota.internals')
+/** The client's method that returns its breaker. A keyed take needs no `Quota` handle, which could evict another. */
+export const BREAKER: unique symbol = Symbol.for('leasehold.quota.breaker')
 
 export interface QuotaInternals {
   /** The takes that wait for a key. */
@@ -27,6 +30,9 @@ export interface QuotaInternals {
   check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
   /** A `tryTake` that a `take` follows if it is denied, so that only the result of that one is counted. */
   tryBeforeTake?(tokens: number): TryTakeResult
+  /** An `admit` whose denial is not counted if the tokens are due within `waitMs`, because the caller then waits. */
+  admitBeforeWait?(key: string, cost: number, waitMs: number, options: AdmitOptions): Promise<Admission>
+  readonly breaker?: Breaker
   /** Why the client has no connection, if that is because the cluster refuses it. */
   refusal?(): LeaseholdError | null
   /** Why the last draw failed, or null if it succeeded. */

@@ -302,6 +302,7 @@ export class KeyQueue {
     this.#replies.answered({ admission, plan: first.plan, least: call.least, atMs: nowMs })
     // The reply to a wait is up to date, whatever happened since it was sent.
     if (wasWoken && !call.waits) this.#replies.outdate()
+    this.#deps.breaker.answered(call, admission)
     this.#deps.abandonedTakes.observe(call.take, admission)
     this.#state = this.#deps.abandonedTakes.concerns(call) ? { kind: 'inDoubt', call, batch, replaced: next } : next
     if (!admission.admitted) {
@@ -419,8 +420,9 @@ export class KeyQueue {
     // The call is still retrying, but this must not look like an outage either.
     else if (sent?.call.rejection?.code === 'LIMIT_REACHED') take.failed(this.#deps.calls.errorOf(sent.call))
     else if (shortage !== null) take.done(shortage)
-    // Nor must a backlog of invalid takes.
+    // Nor must a backlog of invalid takes, or an overload.
     else if (replies.sawInvalid && isAnswering) take.failed(exceededError(quota, UNAVAILABLE_MS))
+    else if (sent?.call.rejection?.code === 'OVERLOADED') take.failed(this.#deps.calls.errorOf(sent.call))
     else take.failed(replies.error ?? unreachableError(quota))
     this.#advanceSoon()
   }

@@ -69,6 +69,10 @@ export class KeyQueues implements KeyQueueOwner {
     }
   }
 
+  has(key: string): boolean {
+    return this.#keys.has(key)
+  }
+
   /** Makes the takes of one key, or of all keys, ask again now. */
   wake(key?: string): void {
     for (const queue of key === undefined ? this.#all() : (this.#keys.get(key)?.queues.values() ?? [])) queue.wake()

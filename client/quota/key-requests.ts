@@ -8,11 +8,13 @@ import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { AbandonedTakes } from './abandoned-takes.js'
 import type { MemberDeps } from './allowance-support.js'
+import type { Breaker } from './breaker.js'
 import { ESTIMATED, type NewerOptions, TakeCall, TakeCallWithOptions, type TakeResult } from './take-call.js'
 import type { Admission, QuotaItem } from './types.js'
 
 export interface TakeDeps extends MemberDeps {
   readonly abandonedTakes: AbandonedTakes
+  readonly breaker: Breaker
 }
 
 const COUNTS_REPLY_MS_MAX = 500
@@ -44,7 +46,10 @@ export function sendTake(
   })
   const ended = (admission?: Admission): void => {
     stopListening()
-    if (admission !== undefined) abandonedTakes.observe(call.take, admission)
+    if (admission !== undefined) {
+      abandonedTakes.observe(call.take, admission)
+      deps.breaker.answered(call, admission)
+    }
     // A take that fails open may still commit, and its settle charges the whole cost.
     if (newer === ESTIMATED && admission?.admitted && admission.how === 'unavailable') call.inDoubt = true
     abandonedTakes.add(call)

@@ -10,6 +10,7 @@ import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
 import type { AbandonedTakes } from './abandoned-takes.js'
 import type { Allotment } from './allotment.js'
+import type { Breaker } from './breaker.js'
 import { CachedQuotaSpec } from './cached-spec.js'
 import { DemandEstimator } from './demand-estimator.js'
 import { ExhaustionCache } from './exhaustion-cache.js'
@@ -23,6 +24,7 @@ export const COLD_RETRY_MS = 20
 
 export interface QuotaDeps extends RpcDeps, UsageReporterDeps {
   readonly abandonedTakes: AbandonedTakes
+  readonly breaker: Breaker
   readonly stats: StatsRecorder
   readonly clockRate: Pick<ClockRateMonitor, 'drift'>
 }

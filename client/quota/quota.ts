@@ -15,7 +15,7 @@ import { type QuotaDeps, QuotaState } from './quota-state.js'
 import { Reservation, reserve } from './reservation.js'
 import { exceededError } from './results.js'
 import { parseSuspensionMs, suspend } from './suspension.js'
-import { FOLLOWED } from './take-call.js'
+import { FOLLOWED, followedWithin } from './take-call.js'
 import { traceTake } from './take-events.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTakeResult } from './types.js'
 
@@ -56,6 +56,14 @@ export class Quota implements AsyncDisposable {
       refund: (key, tokens, plan, takenAtMs) =>
         deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),
       clocks: deps.clocks,
+      admitBeforeWait: (key, cost, waitMs, { plan, ...options }) => {
+        const callOptions = parseCallOptions(deps, 'admit', options)
+        const run = () =>
+          sendTake(deps, TAKE.all, [{ quota: name, key, cost, plan }], callOptions, followedWithin(waitMs))
+        const take = { method: 'admit', quota: name, key, tokens: cost } as const
+        return deps.stats.takes.hasSubscribers ? traceTake(deps.stats, take, run) : run()
+      },
+      breaker: deps.breaker,
       refusal: () => deps.connections.refusal,
       drawError: () => this.#local.drawError,
       check: async (key, cost, plan, timeoutMs) =>

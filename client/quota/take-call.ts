@@ -6,6 +6,7 @@
 import {
   ERRORS,
   EXCEEDED,
+  type Exceeded,
   encodeRequest,
   type KeyUsage,
   OK,
@@ -35,6 +36,8 @@ export class TakeCall extends Call {
   readonly result: Promise<TakeResult>
   /** Whether an attempt may have been charged that `result` does not account for. Valid once that has settled. */
   inDoubt = false
+  /** Whether its quota fails open, if the reply shows that. */
+  failsOpen: boolean | undefined
   /** The denial of an earlier attempt. It holds if no later one gets a result, because an error could fail open. */
   #denial: TakeResult | null = null
   #resolve!: (admission: TakeResult) => void
@@ -60,7 +63,7 @@ export class TakeCall extends Call {
 
   override awaitsLaterAttempt(code: number, fields: readonly unknown[]): boolean {
     if (code !== ERRORS.QUOTA_EXCEEDED.wire || this.take.mode > TAKE.upTo) return false
-    this.#denial = denialOf(code, fields)
+    this.#denial = this.#decode(code, fields)
     return true
   }
 
@@ -68,7 +71,7 @@ export class TakeCall extends Call {
     // A denial rules out only earlier attempts.
     this.inDoubt = code !== OK && mark !== this.markOf(this.attempt)
     try {
-      this.#resolve(code === OK ? admissionOf(TAKEN.decode(fields)) : denialOf(code, fields))
+      this.#resolve(this.#decode(code, fields))
     } catch (error) {
       this.#reject(error)
     }
@@ -79,6 +82,20 @@ export class TakeCall extends Call {
     if (this.#denial !== null && error.retryable) this.#resolve(this.#denial)
     else this.#reject(error)
   }
+
+  #decode(code: number, fields: readonly unknown[]): TakeResult {
+    if (code === OK) {
+      const reply = TAKEN.decode(fields)
+      // Older members show only `shadow`. Unless `how` is `key`, that may be of a quota to which the key is mapped.
+      if (reply.whenUnavailable === 'allow' || (reply.shadow && reply.how === 'key')) this.failsOpen = true
+      else if (!reply.shadow) this.failsOpen = false
+      return admissionOf(reply)
+    }
+    if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
+    const reply = EXCEEDED.decode(fields)
+    this.failsOpen = reply.whenUnavailable === 'allow'
+    return denialOf(reply)
+  }
 }
 
 /** Options of a take that members before `revision` would reject, and that it can do without. */
@@ -87,11 +104,13 @@ export interface NewerOptions {
   readonly options: Pick<TakeRequest, 'retriesWithinMs' | 'estimate' | 'withUsage'>
 }
 
-/** A take follows the request, whatever its result, so its denial is not counted. */
-export const FOLLOWED: NewerOptions = {
+/** A take follows a denial whose tokens are due within `waitMs`, so such a denial is not counted. */
+export const followedWithin = (waitMs: number): NewerOptions => ({
   revision: TAKE_COUNTS_REVISION,
-  options: { retriesWithinMs: Number.MAX_SAFE_INTEGER },
-}
+  options: { retriesWithinMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER) },
+})
+/** A take follows the request, whatever its result, so its denial is not counted. */
+export const FOLLOWED: NewerOptions = followedWithin(Number.POSITIVE_INFINITY)
 /** The take is a reservation, which will be settled. */
 export const ESTIMATED: NewerOptions = { revision: USAGE_RECORD_REVISION, options: { estimate: true } }
 export const WITH_USAGE: NewerOptions = { revision: USAGE_RECORD_REVISION, options: { withUsage: true } }
@@ -136,9 +155,7 @@ function admissionOf(reply: Taken): TakeResult {
   }
 }
 
-function denialOf(code: number, fields: readonly unknown[]): TakeResult {
-  if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
-  const denial = EXCEEDED.decode(fields)
+function denialOf(denial: Exceeded): TakeResult {
   const { retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0, limits, usage } = denial
   const optional = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }
   const suspension = reason !== undefined && { reason, blockedMs }

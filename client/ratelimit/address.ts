@@ -5,6 +5,7 @@
 import { isIPv4, isIPv6 } from 'node:net'
 import { checkInteger } from '@leasehold/protocol'
 import { checked } from '../errors.js'
+import { warn } from './key-and-cost.js'
 
 /** Options of {@link addressKey}. */
 export interface AddressKeyOptions {
@@ -30,11 +31,17 @@ const IPV4_MAPPED_PREFIX = [0, 0, 0, 0, 0, 0xffff] as const
  * addressKey('2001:db8:1:2:3:4:5:6') // '2001:db8:1:2::/64'
  * ```
  */
-export function addressKey(address: string | null | undefined, { v6 = 64 }: AddressKeyOptions = {}): string | null {
+export function addressKey(address: string | null | undefined, options: AddressKeyOptions = {}): string | null {
+  const { v6 = 64 } = options
+  if (typeof options !== 'object') warn('addressKey', 'ignores options that are not an object, such as { v6: 56 }')
+  else for (const name in options) if (name !== 'v6') warn('addressKey', `ignores the option ${name}; it has only v6`)
   const bits = checked(() => checkInteger(v6, 'v6', 1, 128))
   const bare = stripAddress(address ?? '')
   if (isIPv4(bare)) return bare
-  if (!isIPv6(bare)) return null
+  if (!isIPv6(bare)) {
+    if (bare !== '') warn('addressKey', 'returns no key for text that is not one IP address, such as a list of proxies')
+    return null
+  }
   const groups = parseGroups(bare)
   if (IPV4_MAPPED_PREFIX.every((group, at) => groups[at] === group)) return dotted(groups[6]!, groups[7]!)
   const network = groups.map((group, at) => group & (0xffff << Math.min(16, Math.max(0, 16 * (at + 1) - bits))))

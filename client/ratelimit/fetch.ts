@@ -1,17 +1,11 @@
 /** The rate-limit adapter for handlers that take a `Request` and return a `Response`, as in Next.js and Hono. */
 import { isNativeError } from 'node:util/types'
-import {
-  checkOptions,
-  decide,
-  endRequest,
-  type Headers,
-  type Limiter,
-  type Problem,
-  type RateLimitOptions,
-  serializeRejection,
-} from './decide.js'
-import type { Awaitable, Key } from './key-and-cost.js'
+import type { Limiter } from './charge.js'
+import { decide, endRequest } from './decide.js'
+import { type Awaitable, type Key, warn } from './key-and-cost.js'
 import { mergeHeaders } from './merge-headers.js'
+import { checkOptions, OPTIONS, type RateLimitOptions } from './options.js'
+import type { Headers, Problem } from './verdict.js'
 
 // biome-ignore lint/suspicious/noExplicitAny: each framework has its own context, which a callback need not declare
 type AnyContext = any
@@ -81,12 +75,13 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
     const [{ signal }] = call
     const verdict = await decide(limiter, name, bound, call, () => signal)
     if (!verdict.passes) {
-      const { headers, text } = serializeRejection(verdict, bound, call)
+      const { headers, text = JSON.stringify(verdict.body) } = verdict
       return { passed: false, response: new Response(text, { status: verdict.status, headers }), headers: [] }
     }
     let sent: [status: number, response: Response] | undefined
     try {
       const response = await handler()
+      if (!response && verdict.end) warn('count', 'has no effect if the handler returns no response')
       // Some frameworks let a handler return nothing. A status below 200 is an upgrade or a network error.
       if (!response || !(response.status >= 200)) return { passed: true, response, headers: [] }
       if (!signal.aborted) sent = [response.status, response]
@@ -130,7 +125,11 @@ const isUnexpected = (error: unknown): boolean =>
 
 /** Adapts the callbacks to the shared decision code, which passes one request value as their last argument. */
 function spreadingCalls(options: object): RateLimitOptions<Call, Response> {
+  if (typeof options === 'function') return options as object
   const bound: Record<string, unknown> = { ...options }
+  for (const name in OPTIONS)
+    if (name in Object(options) && !(name in bound))
+      warn(name, 'is ignored, because it is inherited; pass a plain object')
   for (const [name, option] of Object.entries(bound)) {
     if (typeof option !== 'function') continue
     bound[name] = (...args: unknown[]) => option(...args.slice(0, -1), ...(args.at(-1) as Call))

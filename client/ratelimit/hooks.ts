@@ -3,16 +3,12 @@
  * asynchronous, so neither touches a response that was sent or closed in the meantime.
  */
 import { currentContext } from '../util/context.js'
-import {
-  checkOptions,
-  decide,
-  endRequest,
-  type Limiter,
-  type RateLimitOptions,
-  serializeRejection,
-  type Verdict,
-} from './decide.js'
+import type { Limiter } from './charge.js'
+import { decide, endRequest } from './decide.js'
+import { warn } from './key-and-cost.js'
 import { mergeHeaders } from './merge-headers.js'
+import { checkOptions, type RateLimitOptions } from './options.js'
+import type { Verdict } from './verdict.js'
 
 /** The request type that callbacks such as `key` receive, unless they declare a more specific one. */
 export interface RequestLike {
@@ -83,13 +79,10 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
       isFinished,
       done,
       (verdict) => {
-        const { headers, text } = verdict.passes
-          ? { ...verdict, text: '' }
-          : serializeRejection(verdict, options, request)
-        const merged = mergeHeaders(headers, (header) => reply.getHeader?.(header))
+        const merged = mergeHeaders(verdict.headers, (header) => reply.getHeader?.(header))
         for (const [header, value] of merged) reply.header(header, value)
         if (!verdict.passes) {
-          reply.code(verdict.status).send(text)
+          reply.code(verdict.status).send(verdict.text ?? JSON.stringify(verdict.body))
           return
         }
         if (verdict.end !== undefined) {
@@ -127,10 +120,7 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
       isFinished,
       next,
       (verdict) => {
-        const { headers, text } = verdict.passes
-          ? { ...verdict, text: '' }
-          : serializeRejection(verdict, options, request)
-        const merged = mergeHeaders(headers, (header) => response.getHeader?.(header))
+        const merged = mergeHeaders(verdict.headers, (header) => response.getHeader?.(header))
         for (const [header, value] of merged) response.setHeader(header, value)
         if (verdict.passes) {
           if (verdict.end !== undefined)
@@ -141,7 +131,7 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
           return
         }
         response.statusCode = verdict.status
-        response.end(text)
+        response.end(verdict.text ?? JSON.stringify(verdict.body))
       },
     )
   }
@@ -166,6 +156,7 @@ function onceEnded(response: ResponseEvents | undefined, then: (status?: number)
     if (!ended) context.runInAsyncScope(() => then(status))
     ended = true
   }
+  if (response?.once === undefined) warn('count', "has no effect: it needs Node's response, to see how a request ends")
   if (response?.once === undefined || isClosed(response)) end()
   response?.once?.('close', () => end())
   response?.once?.('finish', () => {

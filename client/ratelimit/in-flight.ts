@@ -116,10 +116,10 @@ export async function admitInFlight(
 ): Promise<MarkedAdmission> {
   const { clocks } = quota
   const { key, cost } = charge
-  const { plan, wait, signal } = options
+  const { plan, wait, timeout, signal } = options
   const waitMs = wait === undefined ? 0 : parseWaitMs(wait, 'wait')
   const deadlineMs = clocks.monotonicMs() + waitMs
-  const timeoutMs = Math.min(READ_MS_MAX, Math.max(waitMs, DEFAULT_WAIT_MS))
+  const timeoutMs = parseWaitMs(timeout ?? Math.min(READ_MS_MAX, Math.max(waitMs, DEFAULT_WAIT_MS)), 'timeout')
   const pending = reads.get(quota) ?? new Map<string, Promise<Reading | Admission | null>>()
   reads.set(quota, pending)
   const id = JSON.stringify([key, cost, plan, timeoutMs])
@@ -132,7 +132,8 @@ export async function admitInFlight(
     }
     const reading = await pending.get(id)!.catch((error: LeaseholdError) => {
       // An outage has used up the time. After any other failure the take decides alone, and reports any error.
-      if (OUTAGE_CODES.has(error.code) && deadlineMs - clocks.monotonicMs() < DEFAULT_WAIT_MS) throw error
+      const isLate = timeout !== undefined || deadlineMs - clocks.monotonicMs() < DEFAULT_WAIT_MS
+      if (OUTAGE_CODES.has(error.code) && isLate) throw error
       return null
     })
     const leftMs = Math.max(0, Math.ceil(deadlineMs - clocks.monotonicMs()))

@@ -58,7 +58,11 @@ export function resolveKeyAndCost<Request>(
   options: KeyAndCostOptions<Request>,
   request: Request,
 ): KeyAndCost | Promise<KeyAndCost> {
-  const unlessSkipped = (skip: unknown) => (skip === true ? SKIPPED : evaluateCallbacks(options, request))
+  const unlessSkipped = (skip: unknown) => {
+    if (skip === true) return SKIPPED
+    if (skip) warn('skip', `returned ${typeOf(skip)}, so the request is limited; return true to skip it`)
+    return evaluateCallbacks(options, request)
+  }
   const skip = options.skip?.(request)
   return isPromise(skip) ? Promise.resolve(skip).then(unlessSkipped) : unlessSkipped(skip)
 }
@@ -112,12 +116,20 @@ const invalid = (detail: string) =>
   new LeaseholdError('INVALID_ARGUMENT', `a rate limit's ${detail}`, { executed: 'no' })
 
 /** Validates a cost and rounds it up to whole quota tokens. */
-function toCost(value: unknown = 1): number {
+function toCost(value: unknown): number {
+  if (value === undefined) {
+    warn('cost', 'returned nothing, so the request costs 1; return 0 to make it free')
+    return 1
+  }
   if (typeof value === 'number' && value >= 0) return Math.min(Math.ceil(value), LIMITS.quotaTokensMax)
   throw invalid(`cost must be a number of 0 or more, not ${typeof value === 'number' ? value : typeof value}`)
 }
 
-const toPlan = (value: unknown): string | undefined => (typeof value === 'string' && value !== '' ? value : undefined)
+function toPlan(value: unknown): string | undefined {
+  if (typeof value === 'string') return value || undefined
+  if (value || value === 0) warn('plan', `returned ${typeOf(value)}, so no plan is used; return its name as a string`)
+  return undefined
+}
 
 /**
  * Returns the quota key that the middleware uses for a result of its `key` option. Pass it to `block()`, `resetKey()`
@@ -147,6 +159,7 @@ function stringifyKey(value: unknown): string | null {
   if (typeof value === 'string') return value
   if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isNaN(value))) return String(value)
   if (Array.isArray(value)) return joinKeyParts(value.map(stringifyKey))
+  if (Number.isNaN(value)) warn('key', 'returned NaN, which counts as no key')
   if (value === undefined || value === null || Number.isNaN(value)) return null
   throw invalid(`key must return a string, a number or an array of strings, not ${typeof value}`)
 }
@@ -161,26 +174,19 @@ function joinKeyParts(texts: readonly (string | null)[]): string | null {
   return texts.map((text) => (text ?? '').replace(/[%,]/g, encodeURIComponent)).join(', ')
 }
 
-const isPromise = (value: unknown): value is PromiseLike<unknown> =>
+export const isPromise = (value: unknown): value is PromiseLike<unknown> =>
   typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function'
 
-/** Returns a callback's result. If it throws, emits a warning and returns undefined. */
-export function callOrWarn(what: string, callback: () => unknown): unknown {
-  try {
-    return callback()
-  } catch (error) {
-    warn(what, `throws: ${String(error)}`)
-    return undefined
-  }
-}
+/** Such as `String` or `Array`. Warnings omit the value, which may be a secret, and differs between requests. */
+export const typeOf = (value: unknown): string => Object.prototype.toString.call(value).slice('[object '.length, -1)
 
-const warned = new Set<string>()
+const warned = new Map<string, Set<string>>()
 const WARNINGS_MAX = 100
 
-/** Emits each distinct warning once, up to a cap, so that malformed requests cannot flood the log. */
+/** Emits each distinct warning once. Each subject has a cap, so malformed requests cannot flood the log or mute others. */
 export function warn(what: string, detail: string): void {
-  const text = `a rate limit's ${what} ${detail}`
-  if (warned.has(text) || warned.size >= WARNINGS_MAX) return
-  warned.add(text)
-  process.emitWarning(text, 'LeaseholdWarning')
+  const details = warned.get(what) ?? new Set<string>()
+  if (details.has(detail) || details.size >= WARNINGS_MAX) return
+  warned.set(what, details.add(detail))
+  process.emitWarning(`a rate limit's ${what} ${detail}`, 'LeaseholdWarning')
 }

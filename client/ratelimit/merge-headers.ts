@@ -1,5 +1,5 @@
 /** Combines a limiter's response headers with those that earlier limiters set on the same response. */
-import type { Headers } from './decide.js'
+import type { Headers } from './verdict.js'
 
 /** Captures the `t` of each RateLimit item that has no tokens left. */
 const EXHAUSTED = /;\s*r=0;\s*t=(\d+)/g

@@ -17,6 +17,7 @@ import {
   OK,
   OP,
   QUEUED,
+  TAKE_TIMED_OUT,
   type WireReply,
 } from '@leasehold/protocol/core'
 import { closedError, LeaseholdError, overloadedError } from '../errors.js'
@@ -338,9 +339,11 @@ export class PendingCalls implements CallTable {
     this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + replyWithinMs))
   }
 
-  #rejected(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
+  #rejected(call: Call, attempt: number, replied: ErrorCode, fields: readonly unknown[]): void {
     const failure = FAILURE.decode(fields)
     const detail = typeof failure.detail === 'string' ? failure.detail : ''
+    // The member has noticed the timeout first. That also happens without a quorum, so it is no sign of overload.
+    const code = detail === TAKE_TIMED_OUT ? 'UNREACHABLE' : replied
     const retryAfterMs = typeof failure.retryAfterMs === 'number' && failure.retryAfterMs > 0 ? failure.retryAfterMs : 0
     const nowMs = this.#deps.clocks.monotonicMs()
     call.rejection = { ...failure, code, detail, retryAfterMs }

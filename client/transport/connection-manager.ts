@@ -233,6 +233,11 @@ export class ConnectionManager {
     return refusal ? new LeaseholdError(refusal.code, refusal.detail, { executed: 'no' }) : null
   }
 
+  /** Whether the client is connected, and was rejected as OVERLOADED a moment ago. */
+  get isOverloaded(): boolean {
+    return this.#current !== null && this.#nowMs() - this.#overloadedMs < OVERLOAD_END_MS
+  }
+
   /** The endpoint in use, or null. */
   get connectedEndpoint(): string | null {
     return this.#current?.endpoint.url ?? null

@@ -179,9 +179,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most],
     toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], cost: v[2], most: v[3] }),
   },
-  'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs limits usage': {
-    toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs, o.limits, o.usage],
-    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], remaining: v[2], limit: v[3], resetMs: v[4], quota: v[5], windowMs: v[6], reason: v[7], blockedMs: v[8], limits: v[9], usage: v[10] }),
+  'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs limits usage whenUnavailable': {
+    toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs, o.limits, o.usage, o.whenUnavailable],
+    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], remaining: v[2], limit: v[3], resetMs: v[4], quota: v[5], windowMs: v[6], reason: v[7], blockedMs: v[8], limits: v[9], usage: v[10], whenUnavailable: v[11] }),
   },
   'epoch': {
     toArray: (o) => [o.epoch],
@@ -487,9 +487,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.subject],
     toObject: (v) => ({ subject: v[0] }),
   },
-  'taken remaining limit resetMs how nextMs windowMs shadow limits takenAtMs estimate usage': {
-    toArray: (o) => [o.taken, o.remaining, o.limit, o.resetMs, o.how, o.nextMs, o.windowMs, o.shadow, o.limits, o.takenAtMs, o.estimate, o.usage],
-    toObject: (v) => ({ taken: v[0], remaining: v[1], limit: v[2], resetMs: v[3], how: v[4], nextMs: v[5], windowMs: v[6], shadow: v[7], limits: v[8], takenAtMs: v[9], estimate: v[10], usage: v[11] }),
+  'taken remaining limit resetMs how nextMs windowMs shadow limits takenAtMs estimate usage whenUnavailable': {
+    toArray: (o) => [o.taken, o.remaining, o.limit, o.resetMs, o.how, o.nextMs, o.windowMs, o.shadow, o.limits, o.takenAtMs, o.estimate, o.usage, o.whenUnavailable],
+    toObject: (v) => ({ taken: v[0], remaining: v[1], limit: v[2], resetMs: v[3], how: v[4], nextMs: v[5], windowMs: v[6], shadow: v[7], limits: v[8], takenAtMs: v[9], estimate: v[10], usage: v[11], whenUnavailable: v[12] }),
   },
   'token claimWithinMs ttlMs replayed slot slots': {
     toArray: (o) => [o.token, o.claimWithinMs, o.ttlMs, o.replayed, o.slot, o.slots],

@@ -75,7 +75,9 @@ const WINDOW_MS = optional(value<number>())
 /** Rates in the order of the spec, then allowances, shortest period first. Absent if the only limit is one rate. */
 const EACH_LIMIT = skippable(listOf(LIMIT_STATE))
 /** In reply to `withUsage`: a row for each period that the quota counts, whatever the key's plan. Absent if there is none. */
-const CURRENT_USAGE = optional(listOf(KEY_USAGE))
+const CURRENT_USAGE = skippable(listOf(KEY_USAGE))
+/** Present if the take has one item, with a key, and its quota fails open or is a shadow. Requires OUTAGE_POLICY_REVISION. */
+const FAILS_OPEN = optional(value<'allow'>())
 
 /**
  * Why a take was admitted.
@@ -106,6 +108,7 @@ export const TAKEN = reply({
   /** Present if the tokens count as reserved. The settle must then have `estimate`. */
   estimate: skippable(value<true>()),
   usage: CURRENT_USAGE,
+  whenUnavailable: FAILS_OPEN,
 })
 
 /** Why a take was rejected whatever its buckets hold. `blocked` takes precedence if both apply. */
@@ -125,6 +128,7 @@ export const EXCEEDED = reply({
   /** Only from ALLOWANCES_REVISION on, because older clients would mistake a skipped `reason` for one. */
   limits: EACH_LIMIT,
   usage: CURRENT_USAGE,
+  whenUnavailable: FAILS_OPEN,
 })
 
 /** A key after a settle, a reset or a grant. */

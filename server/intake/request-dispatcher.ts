@@ -23,6 +23,7 @@ import {
   OK,
   OP,
   type Op,
+  OUTAGE_POLICY_REVISION,
   opName,
   ProtocolError,
   type Push,
@@ -221,12 +222,20 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     const shown = redact(this.#auth, take, decision, this.#intake.replica)
     if (this.#sink.decided !== undefined) this.#sink.decided(id, shown)
     else {
-      const omitsLimits = shown.outcome === 'denied' && this.#revision < ALLOWANCES_REVISION
-      const { code, fields } = encodeDecision(
-        omitsLimits ? { ...shown, reply: { ...shown.reply, limits: undefined } } : shown,
-      )
+      const { code, fields } = encodeDecision(this.#forSession(take, shown))
       this.#sink.answer(id, attempt, code, fields)
     }
+  }
+
+  /** Gives a decision the fields of the session's revision. */
+  #forSession<D extends Admission | Denial>({ items }: TakeRequest, decision: D): D {
+    if (decision.outcome === 'denied' && this.#revision < ALLOWANCES_REVISION)
+      return { ...decision, reply: { ...decision.reply, limits: undefined } }
+    const { quota, key } = items[0]!
+    if (this.#revision < OUTAGE_POLICY_REVISION || key === null || items.length > 1) return decision
+    // The client applies the policy to all keys, so it must not be that of a quota to which this one is mapped.
+    if (!this.#intake.quotas.failsOpen([{ quota, key: null, cost: 1 }])) return decision
+    return { ...decision, reply: { ...decision.reply, whenUnavailable: 'allow' } }
   }
 
   flush(): void {

@@ -2,7 +2,7 @@
  * Sends the replies to quota requests, and the decisions of takes. One that is given during the request's own call is
  * flushed by the caller. Later ones must be given inside `batch`, which flushes each recipient once.
  */
-import { ERRORS, type ErrorCode, FAILURE, OK, QUOTA_OPS } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, FAILURE, OK, QUOTA_OPS, TAKE_TIMED_OUT } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
 import type { Recipient } from '../replica/index.js'
 import type { AdjustmentResult } from './keyed/messages.js'
@@ -35,7 +35,7 @@ export const WAITING_BUDGET_USED = notTaken(
   'LIMIT_REACHED',
   'the memory budget for waiting takes is used up, on this member or its leader: retry later, or give every member a larger heap (--max-old-space-size)',
 )
-export const DEADLINE_PASSED = notTaken('OVERLOADED', 'the deadline passed while the request waited for tokens')
+export const DEADLINE_PASSED: Rejection = { code: 'OVERLOADED', message: TAKE_TIMED_OUT }
 export const LEADER_UNAVAILABLE = notTaken('NO_QUORUM', 'cannot check the quota because the leader is unavailable')
 export const TOO_MANY_ALLOTMENTS = notTaken(
   'LIMIT_REACHED',

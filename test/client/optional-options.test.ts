@@ -137,6 +137,7 @@ const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
   plan: _,
   skip,
   withoutKey: _,
+  timeout: _,
   wait: _,
   whenUnavailable: _,
   whenMissing: _,

@@ -194,7 +194,9 @@ const TakenAtMs = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs', 'estimate', 'usage')),
+  ...responseProperties(
+    omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs', 'estimate', 'usage', 'whenUnavailable'),
+  ),
   limits: Limits,
   takenAtMs: TakenAtMs('Present if the take was counted in calendar windows. Pass it to the settle'),
   estimate: Type.Optional(

@@ -101,6 +101,7 @@ for (const [adapter, send] of Object.entries(ADAPTERS)) {
     }
     t.strictSame(callbackWarnings, [
       "a rate limit's key throws: Error: no such customer",
+      "a rate limit's cost returned nothing, so the request costs 1; return 0 to make it free",
       "a rate limit's plan throws: Error: no such customer",
     ])
   })

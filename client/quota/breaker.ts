@@ -1,0 +1,142 @@
+/**
+ * The circuit breaker of a client's keyed takes, for middleware that fails open. Shared quotas have their own, in
+ * draw-sender.ts.
+ *
+ * A take that ends in an outage starts a silence, and the next reply to any take ends it. Probes run in between, so a
+ * silence is never just a lack of traffic. The breaker is open for callers whose timeout the silence has outlasted.
+ * NO_QUORUM is no reply in this sense, and neither is an admission by `whenUnavailable`.
+ */
+
+import { type ErrorCode, TAKE, takeItem } from '@leasehold/protocol'
+import { type LeaseholdError, overloadedError } from '../errors.js'
+import type { RpcDeps } from '../rpc/call-options.js'
+import { OUTAGE } from '../rpc/retry-controller.js'
+import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
+import { NO_CONTEXT } from '../util/context.js'
+import { TakeCall } from './take-call.js'
+import type { Admission } from './types.js'
+
+/** A member without a leader reports that after 1.5 s, and only then does the client try another. */
+const PROBE_TIMEOUT_MS = 2_000
+const PROBE_PAUSE_MS = 100
+/** Not a caller's key, which may be blocked or mapped, and is then decided without the leader. */
+const PROBE_KEY = '(probe)'
+/** After this long without a request, the probes stop and the breaker closes. */
+const IDLE_MS = 600_000
+const WARN_EVERY_MS = 60_000
+const QUOTAS_MAX = 10_000
+
+export const isOutage = (code: ErrorCode): boolean => code === 'UNREACHABLE' || OUTAGE.has(code)
+
+type Deps = RpcDeps & { readonly wheel: TimerWheel; readonly connections: ConnectionManager }
+
+/** When a take began, and how many replies there had been by then. */
+export interface TakeStart {
+  readonly atMs: number
+  readonly replies: number
+}
+
+class ProbeCall extends TakeCall {
+  override readonly paced = false
+  override keepAlive = false
+  override context = NO_CONTEXT
+}
+
+export class Breaker {
+  readonly #deps: Deps
+  /** The quotas whose last reply showed that they fail open. */
+  readonly #failingOpen = new Set<string>()
+  #replies = 0
+  #silence: { readonly sinceMs: number; readonly quota: string } | null = null
+  #isProbing = false
+  #usedMs = 0
+  #warnedMs = Number.NEGATIVE_INFINITY
+
+  constructor(deps: Deps) {
+    this.#deps = deps
+  }
+
+  /** The error behind a timeout, if that is not an outage. A refused or overloaded client backs off in silence. */
+  get hiddenError(): LeaseholdError | null {
+    const { refusal, isOverloaded } = this.#deps.connections
+    return refusal ?? (isOverloaded ? overloadedError('the member is overloaded', { executed: 'unknown' }) : null)
+  }
+
+  failsOpen(quota: string): boolean {
+    return this.#failingOpen.has(quota)
+  }
+
+  /** Records the result of any take. */
+  answered({ take: { items }, failsOpen }: TakeCall, admission: Admission): void {
+    if (!admission.admitted || admission.how !== 'unavailable') this.#close()
+    const { quota, key } = items[0]!
+    if (key === null || items.length > 1 || failsOpen === undefined) return
+    const quotas = this.#failingOpen
+    if (!failsOpen) quotas.delete(quota)
+    else if (quotas.add(quota).size > QUOTAS_MAX) quotas.delete(quotas.values().next().value!)
+  }
+
+  /** Records an error that is not an outage. */
+  rejected(quota: string, code: ErrorCode): void {
+    if (code === 'QUOTA_NOT_FOUND') this.#failingOpen.delete(quota)
+    this.#close()
+  }
+
+  start(): TakeStart {
+    return { atMs: this.#deps.clocks.monotonicMs(), replies: this.#replies }
+  }
+
+  /** Records a take that ended in an outage. Its own time counts only if it has a `start`, and no reply came since. */
+  unanswered(quota: string, start: TakeStart | undefined): void {
+    this.#usedMs = this.#deps.clocks.monotonicMs()
+    const sinceMs = start?.replies === this.#replies ? start.atMs : this.#usedMs
+    this.#silence = { quota, sinceMs: Math.min(sinceMs, this.#silence?.sinceMs ?? sinceMs) }
+    if (!this.#isProbing) NO_CONTEXT.runInAsyncScope(this.#probe)
+  }
+
+  get isSilent(): boolean {
+    return this.#silence !== null
+  }
+
+  /** Returns whether the breaker is open for a request with this timeout, and warns if so. */
+  tryBypass(quota: string, timeoutMs: number): boolean {
+    const { clocks, wheel, warn } = this.#deps
+    if (this.hiddenError !== null) this.#close()
+    wheel.checkStall()
+    this.#usedMs = clocks.monotonicMs()
+    if (this.#silence === null || wheel.stalls.runningMs(this.#silence.sinceMs) < timeoutMs) return false
+    if (this.#usedMs - this.#warnedMs >= WARN_EVERY_MS) {
+      this.#warnedMs = this.#usedMs
+      warn(
+        `the rate limit ${quota} got no decision for ${timeoutMs} ms; requests pass unchecked until the cluster replies`,
+      )
+    }
+    return true
+  }
+
+  #close(): void {
+    this.#replies++
+    this.#silence = null
+  }
+
+  /** A peek needs the leader, as a take does, but charges and counts nothing. */
+  readonly #probe = (): void => {
+    const { calls, clocks, wheel } = this.#deps
+    if (clocks.monotonicMs() - this.#usedMs >= IDLE_MS) this.#close()
+    this.#isProbing = this.#silence !== null
+    if (this.#silence === null) return
+    const { quota } = this.#silence
+    const call = new ProbeCall({ mode: TAKE.peek, items: [takeItem(quota, 1, PROBE_KEY, null)] })
+    calls.submit(call, clocks.monotonicMs() + PROBE_TIMEOUT_MS)
+    void call.result
+      .then(
+        (admission) => this.answered(call, admission),
+        ({ code }: LeaseholdError) => isOutage(code) || this.rejected(quota, code),
+      )
+      .then(() => {
+        this.#isProbing = this.#silence !== null
+        if (this.#isProbing) wheel.set(new Alarm(this.#probe), clocks.monotonicMs() + PROBE_PAUSE_MS)
+      })
+  }
+}

@@ -1,0 +1,160 @@
+/** Charges a request to one key of a per-key quota. The cluster decides, unless the breaker is open. */
+import { invalidArgument, LeaseholdError, NeverAdmittedError } from '../errors.js'
+import { type Breaker, isOutage } from '../quota/breaker.js'
+import { BREAKER, type QuotaInternals } from '../quota/internals.js'
+import { type KnownQuota, PROGRAMMING_ERRORS, responseTo } from '../quota/outage-policy.js'
+import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
+import { parseWaitMs } from '../rpc/call-options.js'
+import {
+  type DisconnectSignal,
+  hiddenErrorOf,
+  internalsOf,
+  type Limiter,
+  warnIfOverruled,
+  withoutDecision,
+} from './charge.js'
+import { admitInFlight, type MarkedAdmission } from './in-flight.js'
+import { type KeyAndCost, NO_KEY, warn } from './key-and-cost.js'
+import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
+import { errorVerdict, PASSES, toVerdict, toVerdictWithoutPlan, type Verdict } from './verdict.js'
+
+export function chargeKey(
+  limiter: Limiter,
+  name: string,
+  options: AnyOptions,
+  charge: KeyAndCost,
+  disconnected: DisconnectSignal,
+): Verdict | Promise<Verdict> {
+  const { wait, count } = options
+  const { cost } = charge
+  const key = charge.key ?? NO_KEY
+  const timeout = timeoutMsOf(options)
+  const breaker = (limiter as { [BREAKER]?(): Breaker })[BREAKER]?.()
+  if (breaker?.isSilent && !limiter.closed && passesInOutage(breaker, name, options)) {
+    if (breaker.tryBypass(name, timeout ?? parseWaitMs(wait ?? DEFAULT_WAIT, 'wait'))) return PASSES
+  }
+  // Behind another take of its key, a request may wait for tokens without any reply of its own.
+  const isBehind = breaker && wait !== undefined && internalsOf(limiter.quota(name))?.keys.has(key)
+  const start = isBehind ? undefined : breaker?.start()
+  const unanswered = (): void => {
+    if (passesInOutage(breaker, name, options)) breaker?.unanswered(name, start)
+  }
+
+  const counted = count === undefined ? null : internalsOf(limiter.quota(name))
+  if (counted === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
+  const admit = (options: WaitingAdmitOptions) =>
+    options.wait === undefined || options.timeout === undefined
+      ? limiter.admit(name, key, cost, options)
+      : admitOrWait(limiter, name, key, cost, options)
+  const tracked =
+    counted?.clocks === undefined
+      ? admit
+      : (options: WaitingAdmitOptions) => admitInFlight(counted, { key, cost }, options, admit)
+  const admitOptions =
+    wait === undefined
+      ? { timeout: timeout ?? DEFAULT_WAIT }
+      : { wait, signal: disconnected(), ...(timeout && { timeout }) }
+  return admitKey(tracked, name, charge.plan ?? undefined, admitOptions).then(
+    ({ admission, usedPlan }) => {
+      if (admission.admitted && admission.how === 'unavailable') {
+        unanswered()
+        warnIfOverruled(name, options)
+      }
+      const verdict = (charge.plan === null ? toVerdictWithoutPlan : toVerdict)(name, cost, admission)
+      return counted && admission.admitted
+        ? { ...verdict, end: endOf(counted, name, key, usedPlan, admission) }
+        : verdict
+    },
+    (error: unknown) => {
+      if (!(error instanceof LeaseholdError)) throw error
+      const quota = isOutage(error.code) ? internalsOf(limiter.quota(name)) : undefined
+      const cause = (error.code === 'UNREACHABLE' && hiddenErrorOf(quota)) || error
+      if (isOutage(cause.code)) unanswered()
+      else if (cause.code !== 'ABORTED') breaker?.rejected(name, cause.code)
+      return errorVerdict(name, cause) ?? withoutDecision(name, options, knownQuota(quota?.breaker, name), cause)
+    },
+  )
+}
+
+const knownQuota = (breaker: Breaker | undefined, name: string): KnownQuota => ({
+  kind: 'keyed',
+  failsOpen: breaker?.failsOpen(name) === true,
+})
+
+const passesInOutage = (breaker: Breaker | undefined, name: string, options: AnyOptions): boolean =>
+  responseTo('UNREACHABLE', options, knownQuota(breaker, name)) === 'allow'
+
+/** Gets a decision within `timeout`, and then waits for tokens that are due within `wait`. */
+async function admitOrWait(
+  limiter: Limiter,
+  name: string,
+  key: string,
+  cost: number,
+  { wait, ...options }: WaitingAdmitOptions,
+): Promise<Admission> {
+  const waitMs = parseWaitMs(wait, 'wait')
+  const first = await (internalsOf(limiter.quota(name))?.admitBeforeWait?.(key, cost, waitMs, options) ??
+    limiter.admit(name, key, cost, options))
+  if (first.admitted || first.retryAfterMs >= waitMs) return first
+  const neededMs = first.retryAfterMs + parseWaitMs(options.timeout, 'timeout')
+  return limiter
+    .admit(name, key, cost, { ...options, wait: Math.max(waitMs, neededMs) })
+    .catch((error: LeaseholdError) => {
+      // The key is over its limit, so it must not fail open.
+      if (error.retryable) return first
+      throw error
+    })
+}
+
+/** `usedPlan` is the plan that the decided take named. A refund must name the same one. */
+async function admitKey(
+  admit: (options: WaitingAdmitOptions) => Promise<Admission>,
+  name: string,
+  plan: string | undefined,
+  options: WaitingAdmitOptions,
+): Promise<{ readonly admission: Admission; readonly usedPlan: string | undefined }> {
+  try {
+    return { admission: await admit(plan === undefined ? options : { ...options, plan }), usedPlan: plan }
+  } catch (error) {
+    // A full queue is not an outage. Otherwise a flood of requests could trigger `whenUnavailable: 'allow'`.
+    if (options.wait !== undefined && error instanceof LeaseholdError && error.code === 'LIMIT_REACHED')
+      return admitKey(admit, name, plan, { timeout: options.timeout ?? DEFAULT_WAIT })
+    if (plan === undefined || !isProgrammingError(error)) throw error
+    // The plan may come from the request, or may have just been removed. Fall back to the quota's own limit.
+    const fallback = await admitKey(admit, name, undefined, options)
+    warn('plan', `is not defined in quota ${name}: ${JSON.stringify(plan.slice(0, 40))}`)
+    return fallback
+  }
+}
+
+/** Returns the function that ends an admitted request. If its refund fails, the request stays counted. */
+function endOf(
+  quota: QuotaInternals,
+  name: string,
+  key: string,
+  plan: string | undefined,
+  admission: Extract<MarkedAdmission, { admitted: true }>,
+) {
+  const { taken, takenAtMs, unmark } = admission
+  if (takenAtMs !== undefined) {
+    return (refund: boolean): void => {
+      if (!refund) unmark?.()
+      else
+        void quota.refund(key, taken, plan, takenAtMs).then((done) => {
+          if (!done) warn('refund', `failed in quota ${name}`)
+          unmark?.()
+        })
+    }
+  }
+  const reservation = quota.reservationOf(key, admission, plan)
+  return (refund: boolean): void => {
+    if (refund && reservation.tokens > 0)
+      reservation.settle(0).catch((error: LeaseholdError) => {
+        if (error.code !== 'CLOSED') warn('refund', `failed in quota ${name}: ${error.code}`)
+      })
+    unmark?.()
+  }
+}
+
+const isProgrammingError = (error: unknown): boolean =>
+  error instanceof LeaseholdError && !(error instanceof NeverAdmittedError) && PROGRAMMING_ERRORS.has(error.code)

@@ -1,0 +1,54 @@
+/** What the paths for per-key and shared quotas have in common: their inputs, and the handling of a failed take. */
+import type { LeaseholdError } from '../errors.js'
+import { isOutage } from '../quota/breaker.js'
+import { INTERNALS, type QuotaInternals } from '../quota/internals.js'
+import { isForbidden, type KnownQuota, responseTo } from '../quota/outage-policy.js'
+import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
+import { warn } from './key-and-cost.js'
+import type { AnyOptions } from './options.js'
+import { PASSES, retryAfterMsOf, undecided, type Verdict } from './verdict.js'
+
+/** The part of a Leasehold client that the rate-limit adapters use. */
+export interface Limiter {
+  readonly closed?: boolean | undefined
+  quota(name: string): {
+    tryTake(tokens?: number): TryTakeResult
+    take(tokens?: number, options?: TakeOptions): Promise<Taken>
+  }
+  admit(name: string, key?: string | null, cost?: number, options?: WaitingAdmitOptions): Promise<Admission>
+}
+
+/** Returns a signal that aborts when the request's connection closes. Called only if the request may have to wait. */
+export type DisconnectSignal = () => AbortSignal | undefined
+
+export type LimiterQuota = ReturnType<Limiter['quota']>
+
+export const internalsOf = (quota: LimiterQuota) => (quota as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+
+/** The error behind a timeout, if the client knows that it is not an outage. */
+export const hiddenErrorOf = (quota: QuotaInternals | undefined): LeaseholdError | null | undefined =>
+  quota?.breaker?.hiddenError ?? quota?.refusal?.()
+
+/** Call it when the quota's own setting has admitted a request without a decision. */
+export function warnIfOverruled(name: string, { whenUnavailable }: AnyOptions): void {
+  if (whenUnavailable === 'deny')
+    warn('whenUnavailable', `is 'deny', but the quota ${name} has admitted a request by failing open; change the quota`)
+}
+
+/** Applies the outage policy. Only an outage is reported as NO_QUORUM. */
+export function withoutDecision(
+  name: string,
+  options: AnyOptions,
+  quota: KnownQuota,
+  error: LeaseholdError,
+  afterMs = retryAfterMsOf(error),
+): Verdict {
+  const { code, message } = error
+  const choice = responseTo(code, options, quota)
+  if (choice === 'error') throw error
+  if (code === 'QUOTA_NOT_FOUND') warn('quota', `does not exist: ${name}`)
+  else if (isForbidden(code)) warn('quota', `may not be used: ${message}`)
+  else if (code === 'LIMIT_REACHED') warn('quota', `cannot be used: ${message}`)
+  else if (!isOutage(code) && code !== 'CLOSED') warn('quota', `cannot be checked: ${name}: ${code}`)
+  return choice === 'allow' ? PASSES : undecided(name, isOutage(code) ? 'NO_QUORUM' : code, afterMs)
+}

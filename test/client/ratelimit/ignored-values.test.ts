@@ -1,0 +1,71 @@
+/** An option or a callback's result is either honored, or named in one warning. */
+import {
+  addressKey,
+  type FetchRateLimitOptions,
+  rateLimitFetch,
+  rateLimitMiddleware,
+} from '@leasehold/client/ratelimit'
+import { captureWarnings, claim } from '../support/assertions.js'
+
+const REQUEST = new Request('http://api.test/')
+const SPEC = { perKey: true, bandwidths: ['1/h'], plans: { 2: { bandwidths: ['9/h'] } } } as const
+const key = () => 'acme'
+
+claim('a value that cannot be honored warns once, and the limit holds', async (t, cluster) => {
+  const warnings = captureWarnings(t)
+  const client = cluster.client()
+  const cases: [options: object, warning: RegExp][] = [
+    [{ key, skip: async () => ['/health'] }, /skip returned Array/],
+    [{ key, plan: () => 2 }, /plan returned Number/],
+    [{ key: () => Number('acme') }, /key returned NaN/],
+    [{ key, count: () => 0 }, /count returned Number/],
+    [{ key, body: () => new Response('no') }, /body is ignored: .* not Response/],
+    [{ key, body: () => Promise.reject(new Error('no template')) }, /body throws: Error: no template/],
+    [{ key, whenUnavailable: 'open' }, /whenUnavailable .* 'open' counts as 'deny'/],
+    [{ key, timeout: 'soon' }, /timeout is ignored/],
+    [{ key, timeout: 0 }, /timeout is ignored/],
+    [{ key, timeoutMs: 5 }, /no option timeoutMs/],
+    [{ plan: () => '2' }, /plan has no effect without the option key/],
+    [{ withoutKey: 'pass' }, /withoutKey has no effect/],
+    [Object.create({ skip: () => true }), /skip is ignored, because it is inherited/],
+    [key, /options are ignored/],
+    [{ key: () => addressKey('::1', { ipv6Prefix: 48 } as never) }, /addressKey ignores the option ipv6Prefix/],
+    [{ key: () => addressKey('::1', 48 as never) }, /addressKey ignores options that are not an object/],
+    [{ key: () => addressKey('203.0.113.7, 10.0.0.1') }, /addressKey returns no key/],
+  ]
+  for (const [at, [options, warning]] of cases.entries()) {
+    await cluster.until(client.setQuota(`q${at}`, 'key' in options ? SPEC : { bandwidths: ['1/h'] }))
+    const route = rateLimitFetch(client, `q${at}`, options)(() => new Response())
+    for (const status of [200, 429, 429]) t.equal((await cluster.until(route(REQUEST))).status, status)
+    t.match(warnings.splice(0), [warning])
+  }
+  rateLimitFetch(client, 'api', { key, wait: 0, timeout: 250 })
+  t.same(warnings, [])
+  rateLimitFetch(client, 'api', { key, wait: 0 })
+  t.match(warnings, [/wait of 0 leaves no time/])
+})
+
+claim('body may be async, and count warns if it cannot see the response', async (t, cluster) => {
+  const warnings = captureWarnings(t)
+  const client = cluster.client()
+  await cluster.until(client.setQuota('api', SPEC))
+  const limit = rateLimitMiddleware(client, 'api', { key, count: [401], body: async ({ status }) => ({ status }) })
+  const get = () =>
+    cluster.until(new Promise((end) => limit({ headers: {} }, { statusCode: 200, setHeader() {}, end }, end)))
+  t.same([await get(), await get()], [undefined, '{"status":429}'])
+  await cluster.until(rateLimitFetch(client, 'api', { key: () => 'other', count: [401] })(() => {})(REQUEST))
+  t.match(warnings, [/count has no effect: it needs/, /count has no effect if the handler/])
+})
+
+claim('there is a warning if none of the first 100 requests has a key', async (t, cluster) => {
+  const warnings = captureWarnings(t)
+  const client = cluster.client()
+  await cluster.until(client.setQuota('api', SPEC))
+  for (const firstWithKey of [1, 100, 101]) {
+    let sent = 0
+    const options: FetchRateLimitOptions = { key: () => (++sent === firstWithKey ? 'acme' : null), withoutKey: 'pass' }
+    const route = rateLimitFetch(client, 'api', options)(() => new Response())
+    while (sent < 210) await cluster.until(route(REQUEST))
+    t.match(warnings, firstWithKey > 100 ? [/key returned nothing for the first 100 requests to api/] : [])
+  }
+})

@@ -1,0 +1,288 @@
+/** The middleware in an outage: the shared table, the inherited policy, the breaker and `timeout`. */
+import { readFileSync } from 'node:fs'
+import { LeaseholdError, type QuotaSpecInput } from '@leasehold/client'
+import { responseTo } from '@leasehold/client/internals'
+import { type FetchRateLimitOptions, type Limiter, rateLimitFetch } from '@leasehold/client/ratelimit'
+import type { TestTime } from '@leasehold/client/testing'
+import { type ErrorCode, OK, TAKE_TIMED_OUT, TAKEN, type Taken } from '@leasehold/protocol'
+import t, { type Test } from '#tap'
+import { type MemoryCluster, pause, startServing } from '../../support/memory-cluster.js'
+import { captureWarnings } from '../support/assertions.js'
+import { type Answer, error, FakeWorld } from '../support/fake.js'
+
+type Cell = Readonly<Record<string, string | null>>
+const TABLE: {
+  errors: Record<string, ErrorCode[]>
+  inputs: Record<string, (string | null)[]>
+  rules: { if: Record<string, (string | null)[]>; response?: string; option?: string }[]
+} = JSON.parse(readFileSync(new URL('../../../../protocol/vectors/outage.json', import.meta.url), 'utf8'))
+
+const key = () => 'acme'
+const REQUEST = new Request('http://api.test/')
+const warnings = captureWarnings(t)
+
+/** Builds a middleware for each request, so all that it knows must be in the client. A thrown error is a 500. */
+async function send(time: TestTime, limiter: Limiter, options: FetchRateLimitOptions, quota = 'api') {
+  const startMs = time.nowMs
+  const route = rateLimitFetch(limiter, quota, options)(() => new Response())
+  const { status, headers } = await route(REQUEST).catch(() => new Response(null, { status: 500 }))
+  return { status, tookMs: time.nowMs - startMs, decided: headers.has('ratelimit') }
+}
+
+const admitted = (more: Partial<Taken>): Answer => [
+  OK,
+  ...TAKEN.encode({ taken: 1, remaining: 1, limit: 2, resetMs: 1, how: 'key', nextMs: 1, windowMs: 2, ...more }),
+]
+
+/** A client of a scripted member, which has admitted one request. */
+async function scripted(reply: Partial<Taken> = { whenUnavailable: 'allow' }) {
+  const world = new FakeWorld()
+  world.answer = () => admitted(reply)
+  const client = world.client()
+  const get = (options: FetchRateLimitOptions = {}) => world.time.until(send(world.time, client, { key, ...options }))
+  await get()
+  return { world, client, get }
+}
+
+async function real(t: Test, members: number, spec: QuotaSpecInput) {
+  const cluster = await startServing(t, members)
+  const client = cluster.client()
+  await cluster.until(client.setQuota('api', spec))
+  const get = (options: FetchRateLimitOptions) => cluster.until(send(cluster.time, client, options))
+  return { cluster, client, get }
+}
+
+t.test('every cell of the table, and the keyed ones through the middleware', async (t) => {
+  const inputs = Object.entries({ ...TABLE.inputs, client: ['node'], error: Object.keys(TABLE.errors) })
+  const cells = inputs.reduce<Cell[]>(
+    (all, [name, values]) => all.flatMap((cell) => values.map((value) => ({ ...cell, [name]: value }))),
+    [{}],
+  )
+  const clients = {
+    unknown: new FakeWorld().client(),
+    deny: (await scripted({})).client,
+    allow: (await scripted()).client,
+    // As an older member reports it.
+    shadow: (await scripted({ shadow: true })).client,
+  }
+  const { time } = new FakeWorld()
+  const wrong: object[] = []
+  for (const cell of cells) {
+    const expected = TABLE.rules
+      .filter((rule) => Object.entries(rule.if).every(([name, values]) => values.includes(cell[name]!)))
+      .map(({ response, option }) => response ?? cell[option!])
+      .find((response) => response !== null)
+    const options = Object.fromEntries(Object.entries(cell).filter(([name, value]) => name.startsWith('when') && value))
+    const quota = {
+      kind: cell.kind as 'keyed' | 'shared',
+      failsOpen: cell.policy === 'allow' || cell.policy === 'shadow',
+    }
+    for (const code of TABLE.errors[cell.error!]!) {
+      if (responseTo(code, options, quota) !== expected) wrong.push({ ...cell, code })
+      if (quota.kind === 'shared') continue
+      const limiter: Limiter = {
+        quota: (name) => clients[cell.policy as keyof typeof clients].quota(name),
+        admit: () => Promise.reject(new LeaseholdError(code, null, { executed: 'no' })),
+      }
+      const { status } = await send(time, limiter, { key, ...options })
+      if ({ 200: 'allow', 500: 'error', 503: 'deny' }[status] !== expected) wrong.push({ ...cell, code, status })
+    }
+  }
+  t.equal(cells.length, 2_688)
+  t.same(wrong, [])
+})
+
+t.test('admissions, denials and waiting takes all show the current policy', async (t) => {
+  const spec = { perKey: true, bandwidths: ['1/h'], keys: [['mapped', 'other']] } as const
+  const { cluster, client, get } = await real(t, 1, { perKey: true, bandwidths: ['1/h'] })
+  await cluster.until(client.setQuota('other', { bandwidths: ['100/s'], whenUnavailable: 'allow' }))
+  const inOutage = async (): Promise<number> => {
+    pause(cluster, cluster.leader, 400)
+    const { status } = await get({ key: () => 'later' })
+    await cluster.advance(1_000)
+    return status
+  }
+  const allow = { whenUnavailable: 'allow' } as const
+  for (const [change, options, before, during] of [
+    [allow, { key }, 200, 200],
+    [{}, { key }, 429, 503],
+    [allow, { key }, 429, 200],
+    [{}, { key, wait: 500 }, 429, 503],
+    [{ shadow: true }, { key, wait: 500 }, 200, 200],
+    [{}, { key: () => 'mapped' }, 200, 503],
+    [allow, { key, wait: 500 }, 429, 200],
+  ] as const) {
+    await cluster.until(client.setQuota('api', { ...spec, ...change }))
+    t.same([(await get(options)).status, await inOutage()], [before, during], JSON.stringify([change, options]))
+  }
+  await cluster.until(client.deleteQuota('api'))
+  t.same([(await get({ key })).status, await inOutage()], [500, 503], 'a deleted quota has no policy')
+})
+
+const OUTAGE_MS = 12_000
+const FAULTS: Record<string, [members: number, start: (cluster: MemoryCluster) => void]> = {
+  'a stopped server': [
+    1,
+    ({ leader, time }) => {
+      const { front } = leader
+      leader.front = null
+      leader.clients.cut()
+      time.after(OUTAGE_MS, () => {
+        leader.front = front
+      })
+    },
+  ],
+  'a frozen server': [1, (cluster) => pause(cluster, cluster.leader, OUTAGE_MS)],
+  'a lost quorum': [
+    3,
+    ({ members, network, time }) => {
+      for (const member of members) member.isolate()
+      time.after(OUTAGE_MS, () => network.heal())
+    },
+  ],
+}
+const RATE = { bandwidths: ['1000/s'], whenUnavailable: 'allow' } as const
+const SERVICES: readonly [quota: string, options: FetchRateLimitOptions, tookMsMax: number][] = [
+  ['api', { key }, 250],
+  ['api', { key, wait: '2s' }, 2_000],
+  ['api', { key, wait: Number.POSITIVE_INFINITY, timeout: 300 }, 300],
+  ['api', { key, count: [200], wait: '9s', timeout: 300 }, 300],
+  ['billed', { key }, 250],
+  ['billed', { key, wait: '2s' }, 2_000],
+  ['shared', { wait: '2s' }, 2_000],
+  ['shared', { wait: '9s', timeout: 300 }, 300],
+]
+
+for (const [fault, [members, start]] of Object.entries(FAULTS))
+  for (const everyMs of [100, 3_000])
+    t.test(`${fault}, with a request every ${everyMs} ms`, async (t) => {
+      const { cluster, client } = await real(t, members, { ...RATE, perKey: true })
+      await cluster.until(client.setQuota('shared', RATE))
+      await cluster.until(client.setQuota('billed', { ...RATE, perKey: true, allowances: ['9000/month'] }))
+      const clients = SERVICES.map(() => cluster.client())
+      const round = () =>
+        Promise.all(SERVICES.map(([quota, options], at) => send(cluster.time, clients[at]!, options, quota)))
+      await cluster.until(round())
+      await cluster.advance(10)
+      start(cluster)
+      const pending = []
+      for (let ms = 0; ms < OUTAGE_MS; ms += everyMs) {
+        pending.push(round())
+        await cluster.advance(everyMs)
+      }
+      await cluster.advance(7_000)
+      const [rounds, after] = await cluster.until(Promise.all([Promise.all(pending), round()]))
+      for (const [at, [quota, options, tookMsMax]] of SERVICES.entries()) {
+        const wrong = rounds
+          .map((results, n) => ({ ...results[at]!, atMs: n * everyMs }))
+          .filter(({ status, tookMs, atMs }) => status !== 200 || tookMs > (atMs < 9_000 ? tookMsMax + 10 : 0))
+        t.same([wrong.slice(0, 3), after[at]!.decided], [[], quota !== 'shared'], `${quota} ${JSON.stringify(options)}`)
+      }
+      const { usage } = await cluster.until(client.listUsage('billed'))
+      t.same(
+        usage.map((row) => row.key),
+        ['acme'],
+        'probes have no usage',
+      )
+      const waited = rounds
+        .flat()
+        .filter(({ tookMs }, at) => SERVICES[at % SERVICES.length]![0] === 'billed' && tookMs > 0)
+      t.ok(usage[0]!.used <= 4 + waited.length, 'nobody is billed twice')
+    })
+
+t.test('the breaker is open only for middleware that fails open, after its own timeout', async (t) => {
+  const { world, client, get } = await scripted()
+  world.kill()
+  t.match(await get(), { status: 200, tookMs: 250 })
+  t.match(await get(), { status: 200, tookMs: 0 })
+  t.match(await get({ whenUnavailable: 'deny' }), { status: 503, tookMs: 250 })
+  t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 2_000 })
+  t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 0 })
+  t.match(world.warnings, [/^the rate limit api got no decision for 250 ms; requests pass unchecked/])
+  await world.time.advance(610_000)
+  const { dials } = world
+  await world.time.advance(10_000)
+  t.equal(world.dials, dials, 'an idle client stops probing')
+  await get()
+  await world.time.until(client.close())
+  t.equal((await get()).status, 503)
+})
+
+t.test('a timeout while other takes get replies does not open it', async (t) => {
+  const { world, client, get } = await scripted()
+  world.answer = ({ fields }) =>
+    JSON.stringify(fields).includes('acme') ? admitted({ whenUnavailable: 'allow' }) : null
+  const slow = send(world.time, client, { key: () => 'slow' })
+  await get()
+  await world.time.until(slow)
+  t.equal((await get()).decided, true)
+})
+
+t.test('a stall of this process does not open it', async (t) => {
+  const { world, get } = await scripted()
+  const { answer } = world
+  world.mute()
+  await get({ timeout: 50 })
+  world.machine.stall(5_000)
+  await world.time.advance(5_000)
+  world.answer = answer
+  t.equal((await get({ timeout: '1s' })).decided, true)
+})
+
+t.test('timeout does not limit the wait for tokens, and waiting does not open the breaker', async (t) => {
+  for (const perKey of [true, false]) {
+    const { cluster, client, get } = await real(t, 1, { perKey, bandwidths: ['1/2s'], whenUnavailable: 'allow' })
+    const options = { ...(perKey && { key }), wait: '5s', timeout: 100 } as const
+    const results = await cluster.until(Promise.all([1, 2, 3, 4].map(() => send(cluster.time, client, options))))
+    t.same(
+      results.map(({ status }) => status),
+      [200, 200, 200, 429],
+    )
+    t.ok(results[2]!.tookMs >= 3_900)
+    t.equal((await get({ ...options, wait: 0 })).status, 429)
+  }
+})
+
+t.test('an overload or a bad credential is not inherited, even behind a timeout or an open breaker', async (t) => {
+  for (const options of [{}, { wait: '2s' }, { wait: '2s', timeout: 100 }, { count: [401] }] as const)
+    for (const code of ['OVERLOADED', 'FORBIDDEN', 'UNAUTHENTICATED'] as const) {
+      const { world, client, get } = await scripted()
+      world.kill()
+      t.equal((await get(options)).status, 200)
+      world.listening = true
+      world.refuse(code)
+      if (code === 'UNAUTHENTICATED') world.greet = (connection) => connection.refuse(code)
+      await world.time.advance(5_000)
+      const statuses = new Set<number>()
+      for (let round = 0; round < 5; round++) {
+        const burst = Array.from({ length: 20 }, (_, n) => send(world.time, client, { key: () => n, ...options }))
+        for (const { status } of await world.time.until(Promise.all(burst))) statuses.add(status)
+      }
+      t.same([...statuses], [503], `${code} ${JSON.stringify(options)}`)
+    }
+})
+
+t.test('a timeout that the member notices first is still an outage', async (t) => {
+  const { world, get } = await scripted()
+  world.answer = () => error('OVERLOADED', TAKE_TIMED_OUT, 300)
+  t.equal((await get()).status, 200)
+})
+
+t.test("a quota that overrules whenUnavailable: 'deny' causes a warning", async (t) => {
+  const { get } = await scripted({ how: 'unavailable', whenUnavailable: 'allow' })
+  t.equal((await get({ whenUnavailable: 'deny' })).status, 200)
+  t.match(warnings.at(-1), /whenUnavailable is 'deny', but the quota api has admitted/)
+})
+
+t.test('a handshake that takes longer than the timeout is paid once', async (t) => {
+  for (const reply of [{}, { whenUnavailable: 'allow' }] as const) {
+    const { world, get } = await scripted(reply)
+    world.network.latencyMs = () => 50
+    world.openMs = 300
+    world.network.cut()
+    t.equal((await get()).decided, false)
+    await world.time.advance(1_000)
+    t.match(await get(), { decided: true, tookMs: 100 })
+    t.equal(world.dials, 2)
+  }
+})
