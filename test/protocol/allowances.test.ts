@@ -158,6 +158,7 @@ t.test('replies carry each limit, also if an earlier optional field is absent', 
     takenAtMs: 7,
     estimate: undefined,
     usage: undefined,
+    whenUnavailable: 'allow',
   } as const
   const read = { ...taken, takenAtMs: undefined, usage: [] }
   for (const one of [taken, read, { ...taken, shadow: true, limits: undefined, estimate: true } as const])
@@ -171,6 +172,7 @@ t.test('replies carry each limit, also if an earlier optional field is absent', 
     blockedMs: undefined,
     limits,
     usage: undefined,
+    whenUnavailable: 'allow' as const,
   }
   t.strictSame(EXCEEDED.decode(EXCEEDED.encode(denial)), denial)
 })
