@@ -8,7 +8,7 @@ import { restoredFrom } from './support/restore.js'
 
 const DAY_MS = 86_400_000
 const SPEC = { perKey: true, allowances: ['100/month'], plans: { pro: { allowances: ['900/month'] } } } as const
-const NONE = { used: 0, reserved: 0, cleared: 0, clearedReserved: 0 }
+const NONE = { used: 0, reserved: 0, cleared: 0, clearedReserved: 0, billable: 0 }
 
 /** Returns a reservation that a reset and a change of plan have followed. The date is January 1. */
 async function writeRecords(client: Client) {
@@ -56,8 +56,11 @@ for (const way of ['a restore', 'a restore into etcd', 'an import'] as const) {
     const reservation = await cluster.until(writeRecords(client))
     const before = await cluster.until(readRecords(client))
     const pro = { ...NONE, plan: 'pro', used: 200, reserved: 200 }
-    t.strictSame(before.api.usage[0]!.plans, [{ ...NONE, plan: null, cleared: 40, clearedReserved: 30 }, pro])
-    t.strictSame(before.pruned.usage[0]!.plans, [{ ...NONE, plan: null, used: 10 }, pro])
+    t.strictSame(before.api.usage[0]!.plans, [
+      { ...NONE, plan: null, cleared: 40, clearedReserved: 30, billable: 10 },
+      pro,
+    ])
+    t.strictSame(before.pruned.usage[0]!.plans, [{ ...NONE, plan: null, used: 10, billable: 10 }, pro])
     t.strictSame(before.pruned.assignments, [{ key: 'acme', plan: 'pro', anchor: 5 }])
     t.strictSame(
       before.events.flatMap(({ change }) => change?.kind ?? []),
@@ -84,7 +87,8 @@ for (const way of ['a restore', 'a restore into etcd', 'an import'] as const) {
     t.strictSame(rowsOf(successor), rows)
 
     if (way === 'an import') await cluster.until(reservation.settle(25))
-    const cleared = way === 'an import' ? { cleared: 35 } : { cleared: 40, clearedReserved: 30 }
+    const cleared =
+      way === 'an import' ? { cleared: 35, billable: 35 } : { cleared: 40, clearedReserved: 30, billable: 10 }
     successor.clock.shiftWall(32 * DAY_MS)
     await cluster.advance(5_000)
     const [january] = (await cluster.until(client.listUsage('api', { window: 'previous' }))).usage

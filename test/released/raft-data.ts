@@ -89,6 +89,7 @@ t.test('windows and anchors from before format 6 keep their rules, and take part
     reserved,
     cleared,
     clearedReserved,
+    billable: used - reserved + cleared - clearedReserved,
   })
 
   let old: Body = {}

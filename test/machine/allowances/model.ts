@@ -62,7 +62,16 @@ interface Quota extends Assigned {
   readonly allowances: Map<string, NonNullable<QuotaPlan['allowances']>>
 }
 
-const DONE: UsageOutcome = { outcome: 'done', replayed: false, taken: 0, atMs: 0, estimate: false, item: 0, usage: [] }
+const DONE: UsageOutcome = {
+  outcome: 'done',
+  replayed: false,
+  taken: 0,
+  atMs: 0,
+  estimate: false,
+  item: 0,
+  usage: [],
+  month: undefined,
+}
 const CLOCK_RATE_MAX = 1.005
 
 /** Grants are remembered apart from other adjustments. */
