@@ -2,7 +2,7 @@
  * Compares invoices with the ledger. There is no tolerance: each charge has a few possible outcomes, nearly always one,
  * and some choice of one outcome per charge must give exactly the tokens of every item of every invoice.
  */
-import type { Calendar } from './calendar.js'
+import { type Calendar, dayOfMonth } from './calendar.js'
 import { type Account, type Charge, datesOf, type Ledger, nameOf } from './ledger.js'
 
 export interface Invoice extends Account {
@@ -25,18 +25,18 @@ interface Outcomes {
 const iso = (atMs: number): string => new Date(atMs).toISOString()
 const itemName = ({ startMs }: Invoice, plan: string | null): string => `${iso(startMs)} ${plan}`
 
-function overlaps(charge: Charge, { startMs, endMs }: Invoice): boolean {
+function overlaps(ledger: Ledger, charge: Charge, { startMs, endMs }: Invoice): boolean {
   const dates = datesOf(charge)
-  return dates.startMs < endMs && dates.endMs >= startMs
+  return dates.startMs < endMs && dates.endMs >= startMs && ledger.inMonth(charge, startMs) !== null
 }
 
-/** A month starts with a day, and ends on the first anchor day after the charge that opened it. */
-function checkMonth(ledger: Ledger, calendar: Calendar, invoice: Invoice, charges: readonly Charge[]): string | null {
+/** The first anchor day after each charge that may have opened the month. */
+function renewalsOf(ledger: Ledger, calendar: Calendar, invoice: Invoice, charges: readonly Charge[]): number[] {
   const { startMs, endMs } = invoice
-  const within = charges.filter((charge) => overlaps(charge, invoice))
+  const within = charges.filter((charge) => overlaps(ledger, charge, invoice))
   const certain = within.filter((charge) => charge.isAccepted && datesOf(charge).startMs >= startMs)
   const openedByMs = Math.min(...certain.map((charge) => charge.endMs))
-  const ends = within
+  return within
     .filter((charge) => charge.startMs <= openedByMs)
     .flatMap((charge) => {
       const dates = datesOf(charge)
@@ -45,7 +45,18 @@ function checkMonth(ledger: Ledger, calendar: Calendar, invoice: Invoice, charge
         anchors.map((anchor) => calendar.nextRenewal(atMs, anchor)),
       )
     })
-  if (calendar.startOf(calendar.dayAt(startMs)) !== startMs) return `a month starts within a day, at ${iso(startMs)}`
+}
+
+/** A month starts with a day or a subscription, and ends when it renews, or at the next subscription. */
+function checkMonth(ledger: Ledger, calendar: Calendar, invoice: Invoice, charges: readonly Charge[]): string | null {
+  const { startMs, endMs } = invoice
+  const subscribed = ledger.subscriptionsOf(invoice).map(({ month }) => month)
+  const own = subscribed.find((month) => month.startMs === startMs)
+  if (own === undefined && calendar.startOf(calendar.dayAt(startMs)) !== startMs)
+    return `a month starts within a day, at ${iso(startMs)}`
+  const cutMs = subscribed.find((month) => month.startMs > startMs)?.startMs ?? Number.POSITIVE_INFINITY
+  const renewals = own === undefined ? renewalsOf(ledger, calendar, invoice, charges) : [own.endMs]
+  const ends = renewals.map((renewalMs) => Math.min(renewalMs, cutMs))
   if (ends.includes(endMs)) return null
   return `the month from ${iso(startMs)} ends at ${iso(endMs)}, not at ${[...new Set(ends)].map(iso).join(' or ')}`
 }
@@ -82,6 +93,9 @@ export function audit(ledger: Ledger, calendar: Calendar, all: readonly Invoice[
         : checkMonth(ledger, calendar, invoice, charges)
       if (fault !== null) mismatches.push(`${name}: ${fault}`)
       add('invoices', 1)
+      const day = calendar.dayAt(invoice.startMs)
+      if (dayOfMonth(day) === 1 && calendar.dayAt(invoice.endMs) === day)
+        add('invoices that start and end on the 1st', 1)
       add('invoices with several plans', invoice.items.length > 1 ? 1 : 0)
       for (const { plan, tokens } of invoice.items) {
         left.set(itemName(invoice, plan), (left.get(itemName(invoice, plan)) ?? 0) + tokens)
@@ -91,11 +105,13 @@ export function audit(ledger: Ledger, calendar: Calendar, all: readonly Invoice[
     const open: Outcomes[] = []
     for (const charge of charges.filter(({ tokens }) => tokens > 0)) {
       const { tokens, isInDoubt } = charge
-      const [months, plans] = [invoices.filter((invoice) => overlaps(charge, invoice)), ledger.plansOf(charge)]
-      const items = months.flatMap((month) => plans.map((plan) => itemName(month, plan)))
+      const months = invoices.filter((invoice) => overlaps(ledger, charge, invoice))
+      const items = months.flatMap((month) =>
+        ledger.plansOf(ledger.inMonth(charge, month.startMs)!).map((plan) => itemName(month, plan)),
+      )
       if (isInDoubt) add('tokens in doubt, because their caller crashed', tokens)
       else if (months.length > 1) add('tokens taken at the turn, in either month', tokens)
-      else if (plans.length > 1) add('tokens taken in a change, under either plan', tokens)
+      else if (items.length > 1) add('tokens taken in a change, under either plan', tokens)
       else add('tokens with a certain month and plan', tokens)
       if (isInDoubt || items.length > 1) open.push({ charge, items: isInDoubt ? [null, ...items] : items })
       else if (items.length === 1) left.set(items[0]!, (left.get(items[0]!) ?? 0) - tokens)

@@ -8,12 +8,15 @@ const GUIDE = new URL('../../../../docs/guides/plans-and-tiers.md', import.meta.
 /** Small, so that the job must follow `next`. */
 const PAGE_KEYS = 4
 
+/** Overwrites a field of each entry of a row's `plans`. */
+const misreads = (field: string) => ['plans.map(', `plans.map((one) => ({ ...one, ${field} })).map(`] as const
+
 /** Deliberate bugs in the job, as replacements in its text. The audit must notice each. */
 export const JOB_BUGS: Readonly<Record<string, readonly [from: string, to: string]>> = {
-  'bills estimates': ['used - reserved', 'used'],
-  'omits cleared tokens': [' + cleared - clearedReserved', ''],
-  'bills cleared estimates': [' - clearedReserved', ''],
-  'bills the last plan': ['      plan, //', '      plan: plans.at(-1).plan, //'],
+  'bills estimates': misreads('billable: one.billable + one.reserved'),
+  'omits cleared tokens': misreads('billable: one.used - one.reserved'),
+  'bills cleared estimates': misreads('billable: one.billable + one.clearedReserved'),
+  'bills the last plan': misreads('plan: plans.at(-1).plan'),
   'repeats invoices': ['sent.has(id) || ', ''],
   'ignores late settles': ['now - HOUR', 'now'],
   'looks back one week': ['28 * 24', '7 * 24'],

@@ -2,6 +2,8 @@
 
 /** The members' wall clocks are within this of the true date. */
 export const CLOCK_ERROR_MS = 250
+/** Less than any request takes. */
+const INSTANT_MS = 0.001
 
 /** True dates, from the start of a call until its outcome was known. */
 export interface Span {
@@ -26,6 +28,13 @@ export interface Charge extends Account, Span {
   failure?: string
   /** The date that its admission reported. */
   takenAtMs?: number | undefined
+}
+
+/** A call of `subscribe` that was not a repeat. */
+export interface Subscription extends Account, Span {
+  readonly options: { readonly plan: string | null; readonly idempotencyKey?: string }
+  /** Its result, which has been checked against the ledger's calendar. */
+  readonly month: Span & { readonly plan: string | null; readonly anchor: number }
 }
 
 /** A value that one operator changes. While a change is in flight, a take may see the old value or the new one. */
@@ -60,6 +69,7 @@ function settingIn<T>(settings: Map<string, Setting<T>>, name: string, initial: 
 
 export class Ledger {
   readonly charges: Charge[] = []
+  readonly subscriptions: Subscription[] = []
   readonly #offered = new Map<string, Setting<readonly string[]>>()
   readonly #assigned = new Map<string, Setting<string | null>>()
   readonly #anchors = new Map<string, Setting<number>>()
@@ -80,6 +90,30 @@ export class Ledger {
     const charge = { ...account, named, startMs, ...outcome }
     this.charges.push(charge)
     return charge
+  }
+
+  subscribe(subscription: Subscription): void {
+    this.subscriptions.push(subscription)
+    this.assigned(subscription).record(subscription.options.plan, subscription)
+    this.anchor(subscription).record(subscription.month.anchor, subscription)
+  }
+
+  subscriptionsOf({ quota, key }: Account): Subscription[] {
+    return this.subscriptions.filter((one) => one.quota === quota && one.key === key)
+  }
+
+  /**
+   * The charge, moved to the same side of each subscription as the month from `monthStartMs`, or null if it was certainly
+   * on the other. A subscription is atomic, so a charge that races with it has the old month and plan, or the new ones.
+   */
+  inMonth(charge: Charge, monthStartMs: number): Charge | null {
+    let span = [charge.startMs, charge.endMs]
+    for (const { startMs, endMs, month } of this.subscriptionsOf(charge)) {
+      const isAfter = monthStartMs >= month.startMs
+      if (isAfter ? charge.endMs < startMs : charge.startMs > endMs) return null
+      span = span.map((atMs) => (isAfter ? Math.max(atMs, endMs + INSTANT_MS) : Math.min(atMs, startMs - INSTANT_MS)))
+    }
+    return { ...charge, startMs: span[0]!, endMs: span[1]! }
   }
 
   /** The plans that the charge may have been made under. There are several only if it raced with a change. */

@@ -5,9 +5,12 @@ import type { Prng } from '../env/prng.js'
 import { type Business, PLANS } from './business.js'
 import { dayOfMonth } from './calendar.js'
 import type { Account, Setting } from './ledger.js'
+import { Webhooks } from './webhooks.js'
 
 export const CUSTOMER_CHANGES = [
   'subscription',
+  'repeated webhook',
+  'plan, anchor and reset',
   'upgrade',
   'downgrade',
   'plan unassigned',
@@ -31,6 +34,7 @@ export class Operator {
   isBroken = false
   readonly #business: Business
   readonly #rng: Prng
+  readonly #webhooks: Webhooks
   #machine: ClientMachine | null = null
   #client!: Client
   #hasDailyAllowance = false
@@ -38,6 +42,7 @@ export class Operator {
   constructor(business: Business, rng: Prng) {
     this.#business = business
     this.#rng = rng
+    this.#webhooks = new Webhooks(business, rng)
   }
 
   /**
@@ -60,6 +65,10 @@ export class Operator {
     await this.#counted(change, key, async () => {
       switch (change) {
         case 'subscription':
+          return this.#webhooks.pay(client, account, this.#rng.pick(plans))
+        case 'repeated webhook':
+          return this.#webhooks.repeat(client, account)
+        case 'plan, anchor and reset':
           await this.#assign(account, this.#rng.pick(plans.slice(1)))
           await this.#anchor(account, dayOfMonth(calendar.dayAt(dateMs())))
           return client.resetKey(quota, key, { only: 'month' })

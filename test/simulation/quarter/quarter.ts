@@ -8,7 +8,7 @@ import type { TakeCluster } from '../takes/cluster.js'
 import { MEMBER_FAULTS, MemberFaults } from '../takes/member-faults.js'
 import { audit } from './audit.js'
 import { type Business, PLANS } from './business.js'
-import { Calendar, DAY_MS, type Day, HOUR_MS, isAnchorDay, MINUTE_MS } from './calendar.js'
+import { Calendar, DAY_MS, type Day, dayOfMonth, HOUR_MS, isAnchorDay, MINUTE_MS } from './calendar.js'
 import { Caller } from './caller.js'
 import { InvoiceJob, JOB_BUGS } from './invoice-job.js'
 import { Ledger } from './ledger.js'
@@ -36,6 +36,9 @@ const ORDINARY_DEPLOYS = DEPLOYS.filter((deploy) => deploy !== 'rename' && deplo
 export const QUARTER_COVERAGE = [
   ...[...CUSTOMER_CHANGES, ...DEPLOYS, 'turn of the month', 'failover'].map((what) => `reserved across: ${what}`),
   ...['take', 'reserve', 'settle'].map((what) => `${what} failed, with an unknown outcome`),
+  'resubscription',
+  'webhook repeated after a later payment',
+  'invoices that start and end on the 1st',
   'take denied',
   'reservation lost in a crash',
   'all members killed',
@@ -89,10 +92,10 @@ class Quarter {
     const last = first + QUARTER_DAYS + CLOSING_DAYS
     await this.#skipTo(calendar.startOf(first - 1))
     await this.#operator.deploy('new limits')
-    for (let day = first, jobDay = first; day <= last; day++) {
+    for (let day = first, jobDay = first, hadOutage = false; day <= last; day++) {
       const hasJob = day >= jobDay || day === last
       if (!hasJob) this.#cluster.count('day without the job')
-      else if (day >= outageDay && jobDay <= outageDay) jobDay = day + 1 + MISSED_DAYS_MAX
+      else if (day >= outageDay && !hadOutage) [jobDay, hadOutage] = [day + 1 + MISSED_DAYS_MAX, true]
       else jobDay = Math.max(jobDay, day + 1 + (rng.chance(day < first + QUARTER_DAYS ? 0.1 : 0.8) ? rng.int(5) : 0))
       if (day < first + QUARTER_DAYS) await this.#workday(day, hasJob, day === renameDay)
       else if (hasJob) {
@@ -180,6 +183,12 @@ class Quarter {
       const deploy: Deploy = rng.pick(ORDINARY_DEPLOYS)
       if (rng.chance(operator.isBroken ? 0.5 : 0.12)) await operator.deploy(deploy)
       else await operator.change(rng.pick(CUSTOMER_CHANGES), rng.pick(keys))
+    }
+    const { calendar, dateMs } = this.#business
+    // On the 1st, the month that ends and the one that starts can have the same calendar window.
+    if (dayOfMonth(calendar.dayAt(dateMs() + BUSY_MS)) === 1) {
+      await pause()
+      await operator.change('subscription', keys[0]!)
     }
     if (!renames) return
     if (operator.isBroken) await operator.deploy('revert')
