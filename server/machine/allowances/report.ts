@@ -40,10 +40,11 @@ function windowOf(counter: Counter): CalendarWindow {
 }
 
 /** One key's listed windows of one period, by date. */
-function listedUsage(state: State, quota: string, row: UsageRow, per: Period, query: WindowsQuery): KeyUsage[] {
+function listedUsage(state: State, quota: string, row: UsageRow, per: Period, query: UsagePageQuery): KeyUsage[] {
   const { usage } = state
-  const current = usage.current(row, per, query.atMs)
-  // A subscription has taken effect even if its month starts just after this member's date.
+  // A subscription has taken effect even if its month starts just after this member's date. Later pages have the date
+  // of the first, and must show the months of that date, whoever has subscribed since.
+  const current = query.after === null ? usage.current(row, per, query.atMs) : usage.find(row, per, query.atMs)
   const atMs = Math.max(query.atMs, current === null ? 0 : boundsOf(current).startMs)
   const counters =
     query.endedSinceMs === undefined
@@ -67,7 +68,8 @@ function keyUsage(
 ): KeyUsage {
   const tally = counter === null ? plainTally(null, 0) : tallyOf(counter)
   const isRecorded = counter !== null && hasPlans(counter)
-  const plan = isRecorded && endMs <= atMs ? tally.plan : keyPlans.get(quota, key)
+  const plan =
+    isRecorded && (endMs <= atMs || endMs < counter.state.window.endMs) ? tally.plan : keyPlans.get(quota, key)
   return {
     key,
     per,

@@ -73,3 +73,21 @@ claim('a take that waits for the next month is served by a subscription', async 
   t.equal((await cluster.until(client.subscribe('q', 'k', { plan: null }))).replayed, true)
   t.equal((await failure(cluster.until(client.subscribe('q', 'k', { plan: 'gold' })))).code, 'INVALID_ARGUMENT')
 })
+
+claim('a subscription between two pages does not change which months they show', async (t, cluster) => {
+  const client = cluster.client()
+  const take = (cost: number) => cluster.until(Promise.all(['a', 'k'].map((key) => client.admit('q', key, cost))))
+  await cluster.until(client.setQuota('q', SPEC))
+  await take(1)
+  await cluster.advanceTo(new Date('2026-02-01T02:00Z'))
+  await take(2)
+  const queries = [{ window: 'previous' }, { endedSince: 0 }, { window: 'current' }] as const
+  const first = await cluster.until(Promise.all(queries.map((query) => client.listUsage('q', { ...query, limit: 1 }))))
+  await cluster.advance(1_000)
+  await cluster.until(client.subscribe('q', 'k', PAYMENT))
+  for (const [at, { usage, next }] of first.entries()) {
+    const { startMs, billable } = usage[0]!
+    const second = await cluster.until(client.listUsage('q', { ...queries[at], after: next! }))
+    t.match(second.usage, [{ key: 'k', plan: null, startMs, billable }])
+  }
+})
