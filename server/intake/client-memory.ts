@@ -36,8 +36,8 @@ export const CLIENT_BYTES = {
   /** An entry that a request table keeps for reuse. */
   spareEntry: 256,
   watch: 2_048,
-  /** An event in a page of history that is being read. */
-  event: 2_048,
+  /** An event with the most `settings`, in a page being read. Two-byte text adds up to half, within what reads leave free. */
+  event: 4_096,
   /** A request that waits for a lease search, without its parameters. It stays queued if its connection closes. */
   search: 12_288,
 } as const
