@@ -373,7 +373,6 @@ export class Client extends LeaseClient {
    * Pins a key to one of the quota's `plans`, which then overrides the plan that a take names. Null removes the pin.
    */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions = {}): Promise<void> {
-    if (plan === null) checkDestructiveOptions('setKeyPlan', options)
     return this.#quotas.setKeyPlan(name, key, plan, options)
   }
 
@@ -382,7 +381,6 @@ export class Client extends LeaseClient {
    * If the key has usage in its current month, the change takes effect when that ends.
    */
   async setKeyAnchor(name: string, key: string, anchor: number | null, options: WaitOptions = {}): Promise<void> {
-    if (anchor === null) checkDestructiveOptions('setKeyAnchor', options)
     return setKeyAnchor(this.#core, name, key, anchor, options)
   }
 

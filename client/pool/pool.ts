@@ -160,8 +160,9 @@ export class Pool {
    *
    * @returns False if the tenant had no shard.
    */
-  async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
-    checkDestructiveOptions('free', options)
+  free(tenant: string, options?: WaitOptions): Promise<boolean>
+  async free(tenant: string, options: WaitOptions = {}, ...extra: unknown[]): Promise<boolean> {
+    checkDestructiveOptions('free', options, extra)
     return this.#isolated.free(tenant, parseCallOptions(this.#deps(), 'free', options))
   }
 
@@ -186,7 +187,6 @@ export class Pool {
    * @throws {@link LeaseholdError} `WORKER_NOT_FOUND` or `POOL_NOT_FOUND`.
    */
   async uncordon(id: string, options: WaitOptions = {}): Promise<void> {
-    checkDestructiveOptions('uncordon', options)
     const args = () => ({ name: this.name, worker: checkName(id, 'id'), cordoned: false })
     await this.#change('uncordon', POOL_OPS.workerCordon, args, options)
   }
@@ -204,7 +204,6 @@ export class Pool {
    * ```
    */
   async setShardSize(tenant: string, size: number | null, options: WaitOptions = {}): Promise<void> {
-    if (size === null) checkDestructiveOptions('setShardSize', options)
     const { check } = POOL_OPS.shardSizeSet.fields.size
     const args = () => ({ name: this.name, tenant: checkTenant(tenant), size: check(size, 'size') })
     await this.#change('setShardSize', POOL_OPS.shardSizeSet, args, options)

@@ -25,7 +25,6 @@ import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-option
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
 import { grantError, sendRequest } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
-import { checkDestructiveOptions } from '../util/destructive-options.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions, LeaveOptions } from './types.js'
 
@@ -148,7 +147,6 @@ export class PoolWorker implements AsyncDisposable {
    * ```
    */
   async leave(options: LeaveOptions = {}): Promise<boolean> {
-    checkDestructiveOptions('leave', options)
     const { signal } = options
     if (signal?.aborted) throw abortedError(signal, 'no')
     const callOptions = parseCallOptions(this.#deps, 'leave', options, LEAVE_OPTIONS)

@@ -4,7 +4,6 @@ import { checkCost, checkQuotaKey, type Duration, TAKE } from '@leasehold/protoc
 import { abortedError, checked, closedError, invalidArgument } from '../errors.js'
 import { parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
-import { checkDestructiveOptions } from '../util/destructive-options.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS, type QuotaInternals } from './internals.js'
 import { adjustKey } from './key-adjustments.js'
@@ -194,7 +193,6 @@ export class Quota implements AsyncDisposable {
    * @throws {@link LeaseholdError} as {@link Quota.pause} does.
    */
   async resume(options: WaitOptions = {}): Promise<void> {
-    checkDestructiveOptions('resume', options)
     await suspend(this.#deps, this.name, null, 0, parseCallOptions(this.#deps, 'resume', options))
     this.#local.paused(0)
     this.#keys.wake()
@@ -226,7 +224,6 @@ export class Quota implements AsyncDisposable {
    * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `UPGRADE_PENDING` if a member is older than 0.3.0.
    */
   async unblock(key: string, options: WaitOptions = {}): Promise<void> {
-    checkDestructiveOptions('unblock', options)
     const callOptions = parseCallOptions(this.#deps, 'unblock', options)
     checked(() => checkQuotaKey(key))
     await suspend(this.#deps, this.name, key, 0, callOptions)

@@ -1,7 +1,8 @@
 /** Rejects the arguments that a reset, a delete or a revoke would ignore, and so destroy more than was meant. */
 
 import { inspect } from 'node:util'
-import { findWrongOption } from '@leasehold/protocol'
+import { isSet } from 'node:util/types'
+import { findWrongOption, isResourceField } from '@leasehold/protocol'
 import { invalidArgument } from '../errors.js'
 
 /** The options that limit what each call destroys. */
@@ -10,11 +11,10 @@ const LIMITING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   deleteQuota: ['keepUsage', 'ifVersion'],
   deletePool: ['ifVersion'],
   revoke: ['token'],
-  leave: ['keepPlace'],
 }
 
 /** Throws INVALID_ARGUMENT. `extra` has the arguments after the options. */
-export function checkDestructiveOptions(call: string, options: unknown, extra: readonly unknown[] = []): void {
+export function checkDestructiveOptions(call: string, options: unknown, extra: readonly unknown[]): void {
   if (isCalledBack(options, extra)) return
   const limiting = LIMITING_OPTIONS[call] ?? []
   if (options === true || Array.isArray(options) || ['string', 'number', 'bigint'].includes(typeof options)) {
@@ -29,7 +29,8 @@ export function checkDestructiveOptions(call: string, options: unknown, extra: r
     )
   const given: Record<string, unknown> = Object(options)
   for (const [option, value] of Object.entries(given)) {
-    const wrong = limiting.includes(option) ? null : findWrongOption(call, option, value)
+    if (limiting.includes(option) || isResourceField(option, given)) continue
+    const wrong = findWrongOption(call, option, value)
     if (wrong === null) continue
     if ('why' in wrong) throw invalidArgument(`${call} has no option ${option}: ${wrong.why}`)
     if (given[wrong.meant] === undefined)
@@ -37,6 +38,8 @@ export function checkDestructiveOptions(call: string, options: unknown, extra: r
   }
 }
 
-/** Whether the arguments are those that `names.map()` or `process.on('SIGTERM')` passes to a bound method. */
-const isCalledBack = (options: unknown, [list]: readonly unknown[]): boolean =>
-  (typeof options === 'number' && Array.isArray(list)) || (typeof options === 'string' && /^SIG[A-Z\d]+$/.test(options))
+/** Whether the arguments are those that an array, a Set or `process.on('SIGTERM')` passes to a bound method. */
+function isCalledBack(options: unknown, [last]: readonly unknown[]): boolean {
+  if (typeof options === 'number') return Array.isArray(last)
+  return typeof options === 'string' && (isSet(last) || (options.startsWith('SIG') && typeof last === 'number'))
+}

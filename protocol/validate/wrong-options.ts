@@ -40,13 +40,20 @@ const OF_CALL: Readonly<Record<string, readonly WrongOption[]>> = {
   ],
   deleteRole: [VERSIONED],
   revoke: [{ names: /^((if|expect(ed)?)?(holder|token)|fencingtoken|tokens|owner|slot|only)$/, meant: 'token' }],
-  leave: [{ names: /^((keep|preserve|retain)(place|shards?|tenants|slot)?|restart(ing)?)$/, meant: 'keepPlace' }],
   free: [{ names: /^(worker(s|id)?|only)$/, why: "it frees the tenant's whole shard" }],
-  resume: [{ names: /^keys?$/, why: "it ends the whole quota's pause; to end a key's block, unblock it" }],
 }
 
 /** Options that ask for nothing if they are false. */
-const OPT_IN = /^(dry|preview|simulate|keep|preserve|retain|soft|archive|restart|(only)?if)/
+const OPT_IN = /^(dry|preview|simulate|keep|preserve|retain|soft|archive|(only)?if)/
+
+/** A program may pass back the quota, pool, role, lease, shard or key that it has read. Each has one of these fields. */
+const RESOURCE_MARKS = ['bandwidths', 'shardSize', 'rules', 'holders', 'flags', 'uneven', 'resetMs']
+/** The fields of those resources that look like options. */
+const RESOURCE_FIELDS = ['version', 'keys', 'holder', 'token', 'tenant', 'workers', 'usage']
+
+/** Whether `field` only describes the resource that `given` is, and so asks for nothing. */
+export const isResourceField = (field: string, given: object): boolean =>
+  RESOURCE_FIELDS.includes(field) && RESOURCE_MARKS.some((mark) => mark in given)
 
 /** `option` is one that the call does not have. Returns null if it can be ignored. */
 export function findWrongOption(call: string, option: string, value: unknown): WrongOption | null {

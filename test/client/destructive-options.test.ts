@@ -12,14 +12,12 @@ const untyped =
 claim('a plausible wrong argument is rejected with the right one, and nothing is sent', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setPool('p'))
-  const [pool, quota] = [client.pool('p'), client.quota('q')]
+  const pool = client.pool('p')
   const reset = untyped(client, 'resetKey', 'q', 'k')
   const deleteQuota = untyped(client, 'deleteQuota', 'q')
   const deletePool = untyped(client, 'deletePool', 'p')
   const revoke = untyped(client, 'revoke', 'l')
-  const leave = untyped(await cluster.until(pool.join('w')), 'leave')
   const free = untyped(pool, 'free', 't')
-  const resume = untyped(quota, 'resume')
   const { requests } = client.stats()
   const rejects = async (call: Promise<unknown>, message: RegExp) =>
     t.match(await cluster.until(failure(call)), { code: 'INVALID_ARGUMENT', executed: 'no', message })
@@ -31,29 +29,19 @@ claim('a plausible wrong argument is rejected with the right one, and nothing is
     [reset, /such as \{ only: /, 'day', ['day'], 5],
     [deleteQuota, /did you mean keepUsage\?/, { keep: true }, { preserveUsage: true }, { purge: false }],
     [deleteQuota, /the whole quota/, { key: 'k' }, { plan: 'pro' }],
-    [deleteQuota, /such as \{ keepUsage: true \}/, true, 'k', 42],
+    [deleteQuota, /such as \{ keepUsage: true \}/, true, 'k', 'SIGNUP', 42],
     [deletePool, /did you mean ifVersion\?/, { version: 3 }, { ifMatch: '"3"' }],
     [deletePool, /no such condition/, { ifEmpty: true }],
     [deletePool, /all workers/, { worker: 'w' }],
     [revoke, /did you mean token\?/, { holder: 'a' }, { slot: 0 }, { fencingToken: 3 }],
     [revoke, /such as \{ token: /, 34, 34n, '34'],
     [revoke, /^token must be/, { token: null }, { token: 0 }],
-    [leave, /keepPlace/, true, { keep: true }],
     [free, /whole shard/, { worker: 'w' }],
-    [resume, /unblock/, { key: 'k' }],
-    [resume, /must be an object, not 'k'/, 'k'],
   ] as const)
     for (const options of wrong) await rejects(call(options), message)
-  const whole = [reset, deleteQuota, deletePool, revoke]
+  const whole = [reset, deleteQuota, deletePool, revoke, free]
   for (const call of whole) await rejects(call(undefined, { only: 'day' }), /no argument after its options/)
-  const removals = [
-    untyped(client, 'setKeyPlan', 'q', 'k', null),
-    untyped(client, 'setKeyAnchor', 'q', 'k', null),
-    untyped(quota, 'unblock', 'k'),
-    untyped(pool, 'uncordon', 'w'),
-    untyped(pool, 'setShardSize', 't', null),
-  ]
-  for (const call of [...whole, ...removals, leave, free, resume]) await rejects(call({ dryRun: true }), /no dry run/)
+  for (const call of whole) await rejects(call({ dryRun: true }), /no dry run/)
   t.equal(client.stats().requests, requests)
 })
 
@@ -64,7 +52,9 @@ t.test('an argument that limits nothing only causes a warning', async (t) => {
   const options = { reason: 'x', dryRun: false, key: null, plan: undefined, keep: true, keepUsage: false }
   await world.time.until(deleteQuota('q', options))
   await world.time.until(Promise.all(['a', 'b'].map(deleteQuota)))
-  await world.time.until(untyped(client.quota('q'), 'resume')('SIGUSR2', 12))
+  await world.time.until(deleteQuota('q', 'SIGUSR2', 12))
+  await world.time.until(deleteQuota('q', 'q', new Set('q')))
+  await world.time.until(untyped(client.quota('q'), 'resume')('done'))
   await world.time.until(untyped(await client.acquire('l'), 'handover')('bob'))
   await world.time.until(client.close({ release: 'false' as never }))
   t.match(world.warnings, [
@@ -74,4 +64,22 @@ t.test('an argument that limits nothing only causes a warning', async (t) => {
     /options of handover must be an object, not 'bob', which is ignored; valid options: .* to$/,
     /'false' counts as true/,
   ])
+})
+
+claim('a resource or the result of an earlier call in place of the options prevents nothing', async (t, cluster) => {
+  const client = cluster.client()
+  const run = async () => {
+    await client.setQuota('q', { perKey: true, allowances: ['1/day'] })
+    await client.setPool('p', { class: 'isolated', shardSize: 1, settleMs: 0 })
+    const pool = client.pool('p')
+    const worker = await pool.join('w')
+    t.equal(await pool.assign('t').then(untyped(pool, 'free', 't')), true)
+    t.same(await Promise.all(['t'].map(untyped(pool, 'free'))), [false])
+    t.equal(await Promise.resolve(0).then(untyped(worker, 'leave')), true)
+    await client.admit('q', 'k')
+    t.match(await client.getKey('q', 'k').then(untyped(client, 'resetKey', 'q', 'k')), { remaining: 1 })
+    t.equal(await client.getQuota('q').then(untyped(client, 'deleteQuota', 'q')), true)
+    t.equal(await client.getPool('p').then(untyped(client, 'deletePool', 'p')), true)
+  }
+  await cluster.until(run())
 })

@@ -13,13 +13,18 @@ async function send(url: string, payload: object, headers = {}): Promise<unknown
   return (await cluster.until(app.inject({ method, url, payload, headers }))).json()
 }
 
-t.test('every such route rejects an unknown query parameter and a dry run', async (t) => {
+t.test('every such route rejects an unknown query parameter, and a dry run if it destroys data', async (t) => {
   const paths: Record<string, object> = (await cluster.until(app.inject('/openapi.json'))).json().paths
   const urls = Object.keys(paths).filter((path) => 'delete' in paths[path]!)
   t.ok(urls.length >= 14)
   for (const url of [RESET, ...urls.map((path) => path.replace(/\{\w+\}/g, 'a'.repeat(16)))]) {
     t.match(await send(`${url}?other=1`, {}), { status: 400, detail: /^unknown query parameter/ }, url)
-    t.match(await send(url, { dry_run: true }), { status: 400, detail: /no dry run/ }, url)
+    const isHarmless = /\/(workers|pause|blocks|sizes|quotas\/a+\/keys)\b/.test(url)
+    t.match(
+      await send(url, { dry_run: true }),
+      isHarmless ? { status: 404 } : { status: 400, detail: /no dry run/ },
+      url,
+    )
   }
 })
 
@@ -28,11 +33,8 @@ t.test('a misplaced or wrong option is rejected with the right one', async (t) =
     [RESET, { per: 'day' }, /use \?only=/],
     ['/v1/quotas/q', { keep: true }, /use \?keepUsage=/],
     ['/v1/quotas/q?keepUsage=false', { keepUsage: true }, /is a query parameter/],
-    ['/v1/quotas/q/pause', { key: 'k' }, /unblock/],
     ['/v1/pools/p', { ifVersion: 3 }, /use the If-Match header/],
     ['/v1/pools/p/shards/t', { worker: 'w' }, /whole shard/],
-    ['/v1/pools/p/workers/w', { token: 3 }, /is a query parameter/],
-    ['/v1/pools/p/workers/w', { keep: true }, /use \?keepPlace=/],
     ['/v1/leases/l', { token: 3 }, /is a query parameter/],
     ['/v1/leases/l', { holder: 'a' }, /use \?token=/],
   ] as const)
@@ -43,4 +45,24 @@ t.test('a misplaced or wrong option is rejected with the right one', async (t) =
 t.test('a body that adds nothing to the request is ignored', async (t) => {
   t.match(await send('/v1/leases/l?token=3', { token: 3, holder: 'a', reason: 'x' }), { code: 'LEASE_NOT_FOUND' })
   t.match(await send('/v1/pools/p', { version: 3 }, { 'if-match': '"3"' }), { code: 'POOL_NOT_FOUND' })
+})
+
+t.test('a resource that is sent back as the body is ignored, but not an option beside it', async (t) => {
+  const call = (method: 'GET' | 'PUT' | 'POST' | 'DELETE', url: string, payload?: object) =>
+    cluster.until(app.inject({ method, url, ...(payload && { payload }) }))
+  const resources = {
+    '/v1/leases/l': { holder: 'a' },
+    '/v1/quotas/q': { perKey: true, allowances: [{ tokens: 1, per: 'day' }] },
+    '/v1/pools/p': { class: 'isolated', shardSize: 1, settleMs: 0 },
+    '/v1/pools/p/workers/w': {},
+    '/v1/pools/p/shards/t': {},
+  }
+  for (const [url, body] of Object.entries(resources)) t.ok((await call('PUT', url, body)).statusCode < 300, url)
+  t.equal((await call('POST', RESET, (await call('GET', '/v1/quotas/q/keys/k')).json())).statusCode, 200)
+  for (const url of Object.keys(resources).reverse()) {
+    if (url.includes('workers')) continue
+    const read = (await call('GET', url)).json()
+    t.match(await send(url, { ...read, dryRun: true }), { status: 400, detail: /no dry run/ }, url)
+    t.equal((await call('DELETE', url, read)).statusCode, 200, url)
+  }
 })

@@ -2,23 +2,32 @@
  * Rejects what a DELETE or a reset would ignore, and so destroy more than was meant: a condition that the route lacks, and
  * options in the body, which these routes do not read. Other fields stay ignored, because released programs may send them.
  */
-import { findWrongOption, invalidArgument } from '@leasehold/protocol'
+import { findWrongOption, invalidArgument, isResourceField } from '@leasehold/protocol'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 
 /** The operation IDs that differ from the names in `findWrongOption`. */
 const CALLS: Readonly<Record<string, string>> = {
   resetQuotaKey: 'resetKey',
   revokeLease: 'revoke',
-  removeWorker: 'leave',
   freeShard: 'free',
-  resumeQuota: 'resume',
 }
+
+/** These DELETEs destroy no data, and a rejection would leave a worker, a pause, a block or an override in place. */
+const UNGUARDED = [
+  'removeWorker',
+  'uncordonWorker',
+  'resumeQuota',
+  'unblockKey',
+  'deleteKeyPlan',
+  'deleteKeyAnchor',
+  'deleteShardSize',
+]
 
 /** Call it before the routes are added. */
 export function guardDestructiveRoutes(app: FastifyInstance): void {
   app.addHook('onRoute', (route) => {
     const { operationId = '', querystring, headers } = route.schema ?? {}
-    if (route.method !== 'DELETE' && operationId !== 'resetQuotaKey') return
+    if (route.method === 'DELETE' ? UNGUARDED.includes(operationId) : operationId !== 'resetQuotaKey') return
     const guard = async (request: FastifyRequest): Promise<void> => {
       if ((request.headers['if-match'] ?? '*') !== '*' && !namesOf(headers).includes('if-match'))
         throw invalidArgument('If-Match: this request cannot be conditional on a version')
@@ -35,6 +44,7 @@ function checkBody(request: FastifyRequest, call: string, parameters: readonly s
   if (typeof body !== 'object' || body === null || ArrayBuffer.isView(body)) return
   const query = request.query as Readonly<Record<string, unknown>>
   for (const [field, value] of Object.entries(body)) {
+    if (isResourceField(field, body)) continue
     if (parameters.includes(field)) {
       if (typeof value !== 'object' && String(value) === query[field]) continue
       throw invalidArgument(`${field} is a query parameter; move it from the body to the URL, as ?${field}=`)
