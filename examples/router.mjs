@@ -49,9 +49,16 @@ async function runWorker(id, port) {
 
 async function forward(request, response) {
   const tenant = request.url.split('/')[1]
-  const call = async (worker, { signal }) => (await fetch(worker.meta + request.url, { signal })).text()
+  const call = async (worker, { signal }) => {
+    const reply = await fetch(worker.meta + request.url, { signal })
+    const body = await reply.text()
+    // Only a call that throws makes route() avoid this worker, and try another.
+    if (reply.status >= 500 || reply.status === 429) throw new Error(`status ${reply.status}`)
+    return { status: reply.status, body }
+  }
   try {
-    response.end(await pool.route(tenant, call, { attemptTimeout: '5s' }))
+    const { status, body } = await pool.route(tenant, call, { attemptTimeout: '5s' })
+    response.writeHead(status).end(body)
   } catch (error) {
     response.writeHead(error.code === 'INVALID_ARGUMENT' ? 400 : 503).end(`${error.message}\n`)
   }

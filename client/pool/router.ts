@@ -74,7 +74,10 @@ export interface RouteAttempt {
   readonly attempt: number
 }
 
-/** Sends one request to `worker`. It reports a failure by throwing. */
+/**
+ * Sends one request to `worker`. It must throw if the worker failed, which `fetch` does not do for a 503. Otherwise, a
+ * worker that fails quickly has the fewest calls in flight, and attracts the traffic.
+ */
 export type RouteCall<T> = (worker: ShardWorker, attempt: RouteAttempt) => Promise<T> | T
 
 /** A failed attempt. */

@@ -27,10 +27,15 @@ export function sourceOf(page: string, language: Language | 'sql', edits: Record
   const blocks = blocksOf(readFileSync(join(ROOT, page), 'utf8'))
   const found = blocks.filter((block) => block.language === language && block.note === 'program')
   if (found.length !== 1) throw new Error(`${page} must have one ${language} program, not ${found.length}`)
+  return edited(found[0]!.text, edits)
+}
+
+/** Replaces the first occurrence of each key of `edits`, which must exist, by its value. */
+export function edited(original: string, edits: Record<string, string>): string {
   return Object.entries(edits).reduce((source, [from, to]) => {
-    if (!source.includes(from)) throw new Error(`the ${language} program in ${page} does not contain ${from}`)
+    if (!source.includes(from)) throw new Error(`this program does not contain ${from}:\n${source}`)
     return source.replace(from, to)
-  }, found[0]!.text)
+  }, original)
 }
 
 /** Runs `source` until the test ends, and logs its output if the test has failed. */
