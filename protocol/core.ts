@@ -28,6 +28,7 @@ export * from './wire/request-frames.js'
 export {
   ACKNOWLEDGE_REVISION,
   ALLOWANCES_REVISION,
+  BATCH_COUNTS_REVISION,
   CONTROLS_REVISION,
   FIRST_REVISION,
   negotiateRevision,

@@ -282,6 +282,7 @@ export class KeyQueue {
     first.wasAsked = true
     call.criticality = this.#waiting.criticality
     call.takeDeadlineMs = timeout.deadlineMs
+    call.batched = batch.length - 1
     call.submit()
     void call.result.then(
       (admission) => {

@@ -4,6 +4,7 @@
  */
 
 import {
+  BATCH_COUNTS_REVISION,
   type ErrorCode,
   encodeRequest,
   OP,
@@ -39,6 +40,8 @@ export class KeyTakeCall extends TakeCall {
   takeDeadlineMs = Number.NEGATIVE_INFINITY
   /** The `takesBehind` that the member was last sent. */
   reportedBehind = 0
+  /** How many takes it covers besides the first. */
+  batched = 0
 
   constructor(
     deps: Deps,
@@ -106,6 +109,7 @@ export class KeyTakeCall extends TakeCall {
     return encodeRequest(QUOTA_OPS.take, {
       take: this.take,
       behind: this.reportedBehind || undefined,
+      batched: (this.#deps.connections.revision >= BATCH_COUNTS_REVISION && this.batched) || undefined,
       ...(canWait(this.#deps) && { waitMs: this.#waitMs, ageMs }),
       ...(this.#counts && !this.waits && { retriesWithinMs: this.#leftMs() }),
     })

@@ -301,6 +301,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: usage takes {{ $value | humanizePercentage }} of its budget"
           runbook: docs/operations/runbook.md#usage-budget-nearly-used
+      - alert: LeaseholdPlansOrAnchorsNearMaximum
+        expr: >-
+          max by (job) (leasehold_key_plans / leasehold_key_plans_limit) > 0.8
+          or max by (job) (leasehold_key_anchors / leasehold_key_anchors_limit) > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: assigned plans or anchors are at {{ $value | humanizePercentage }} of their maximum; at 100%, new subscriptions fail"
+          runbook: docs/operations/runbook.md#plans-or-anchors-near-maximum
       - alert: LeaseholdBackupMissing
         expr: min by (job) (leasehold_backup_age_seconds) > 26 * 3600
         for: 10m

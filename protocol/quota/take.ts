@@ -81,6 +81,8 @@ export const TAKE_OPTIONS = {
   estimate: option(7, flag('The cost is an estimate, which will be settled')),
   /** With a peek. It requires USAGE_RECORD_REVISION. */
   withUsage: option(8, flag("Include the key's usage in its current windows")),
+  /** It requires BATCH_COUNTS_REVISION. */
+  batched: takeCount(9, 'Further takes of the key whose tokens the cost includes'),
 }
 
 type Declared = ValuesOf<typeof TAKE_OPTIONS>
@@ -124,6 +126,7 @@ export function sessionTake(
     behind: request.behind,
     estimate: request.estimate,
     withUsage: request.withUsage,
+    batched: request.batched,
     idempotencyKey,
     requestId,
     countsAttempts: true,

@@ -13,6 +13,7 @@ export {
   sumRows,
   sumWaiting,
   type TakeCounts,
+  type TotalsReport,
   type WaitingRow,
   type WaitingTakes,
   wireCodeOf,

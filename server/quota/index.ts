@@ -1,5 +1,6 @@
 export { QuotaActivity } from './activity/quota-activity.js'
 export * from './activity/report.js'
+export type { TotalsReport } from './activity/take-totals.js'
 export { checkKnownTimeZone } from './allowances/calendar.js'
 export * from './keyed/messages.js'
 export { BucketStore } from './keyed/store/bucket-store.js'

@@ -25,6 +25,10 @@ const RECEIVED: Series = ['leasehold_requests_received_total', perSecond(100), p
 const READY: Series = ['leasehold_ready', 1, 1]
 const BUDGET: Series = ['leasehold_state_budget_bytes', 100, 100]
 const USAGE_BUDGET: Series = ['leasehold_usage_budget_bytes', 100, 100]
+const ASSIGNMENT_LIMITS: Series[] = [
+  ['leasehold_key_plans_limit', 100, 100],
+  ['leasehold_key_anchors_limit', 200, 200],
+]
 
 const CASES: Readonly<Record<string, readonly Series[]>> = {
   NoLeader: [
@@ -138,6 +142,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
   PoolWorkersWaiting: [['leasehold_pool_workers{pool="p",state="waiting"}', 1, 0]],
   StateBudgetNearlyUsed: [BUDGET, ['leasehold_state_bytes', 81, 79]],
   UsageBudgetNearlyUsed: [USAGE_BUDGET, ['leasehold_usage_bytes', 71, 69]],
+  PlansOrAnchorsNearMaximum: [...ASSIGNMENT_LIMITS, ['leasehold_key_plans', 81, 79], ['leasehold_key_anchors', 0, 0]],
   // A lagging member has not applied the latest backup's record.
   BackupMissing: [
     ['leasehold_backup_age_seconds', 27 * HOUR, 25 * HOUR],
@@ -190,6 +195,13 @@ t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
     testGroup('PoolWorkersDown', [
       ['leasehold_pool_workers{pool="p",state="down"}', 2, 1],
       ['leasehold_pool_workers{pool="p",state="up"}', 0, 0],
+    ]),
+  )
+  tests.push(
+    testGroup('PlansOrAnchorsNearMaximum', [
+      ...ASSIGNMENT_LIMITS,
+      ['leasehold_key_plans', 0, 0],
+      ['leasehold_key_anchors', 161, 159],
     ]),
   )
   const file = join(scratch(t), 'tests.yaml')

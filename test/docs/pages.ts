@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { ERRORS } from '@leasehold/protocol'
+import { NO_TAKES } from '@leasehold/server/quota'
 import { pino } from 'pino'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
 import { budgetTable } from './budgets.js'
@@ -48,6 +49,7 @@ async function metricRegions(): Promise<Regions> {
     engine: 'raft',
     leaderChanges: 0,
     waiting: [['example', 0, 0]],
+    takes: { all: NO_TAKES, quotas: new Map([['example', NO_TAKES]]) },
     pools,
   })
   const items: Record<string, string[]> = {}

@@ -1,5 +1,5 @@
-/** Chooses the quotas whose waiting takes `/metrics` reports by name, so that the number of series stays bounded. */
-import type { WaitingRow } from '../../intake/index.js'
+/** Chooses the quotas that `/metrics` reports by name, so that the number of series stays bounded. */
+import { NO_TAKES, type TotalsReport, type WaitingRow } from '../../intake/index.js'
 
 const NAMED_QUOTAS_MAX = 100
 /** The label for all quotas that are not reported by name. It is not a valid quota name. */
@@ -22,4 +22,18 @@ export function waitingMetrics(rows: Iterable<WaitingRow>, mayRead: (name: strin
     other.longestMs = Math.max(other.longestMs, longestMs)
   }
   return [...named, [OTHER_QUOTAS, other.takes, other.longestMs]]
+}
+
+/**
+ * Names the first quotas of `recent`, then those with earlier takes, then those of `existing`, which start at 0 so that
+ * Prometheus sees their first increase. There is no row for the rest: it would decrease whenever one of them is named.
+ */
+export function takeMetrics(
+  { all, quotas, recent }: TotalsReport & { readonly recent: readonly string[] },
+  existing: readonly { readonly name: string }[],
+  mayRead: (name: string) => boolean,
+): TotalsReport {
+  const names = new Set([...recent, ...quotas.keys(), ...existing.map(({ name }) => name)])
+  const named = [...names].filter(mayRead).slice(0, NAMED_QUOTAS_MAX)
+  return { all, quotas: new Map(named.map((name) => [name, quotas.get(name) ?? NO_TAKES])) }
 }

@@ -5,7 +5,7 @@
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
 import { Counter, Gauge, Registry } from 'prom-client'
-import type { WaitingRow } from '../../intake/index.js'
+import type { TakeCounts, TotalsReport, WaitingRow } from '../../intake/index.js'
 import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
 import { Histogram, registerHistograms } from './histogram.js'
 import type { PoolMetrics } from './pool-metrics.js'
@@ -16,6 +16,7 @@ export interface ClusterMetrics {
   readonly leaderChanges: number
   readonly pools: readonly PoolMetrics[]
   readonly waiting: readonly WaitingRow[]
+  readonly takes: TotalsReport
 }
 
 /** What /metrics serves. */
@@ -78,6 +79,10 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   state_budget_bytes: 'Smallest memory budget of any member; above it, writes that grow the state are rejected',
   idempotency_records: 'Idempotency records and ack marks, cluster-wide; flat under a steady load',
   idempotency_bytes: 'Estimated heap size of idempotency records, which is part of the replicated state',
+  key_plans: 'Keys that have an assigned plan, in all quotas',
+  key_plans_limit: 'Maximum number of keys with an assigned plan',
+  key_anchors: 'Keys that have an anchor, in all quotas',
+  key_anchors_limit: 'Maximum number of keys with an anchor',
   usage_keys: 'Keys that have usage of an allowance',
   usage_bytes: 'Estimated memory that the usage of allowances takes',
   usage_budget_bytes: 'Smallest memory budget for usage of any member; above it, takes for new keys are rejected',
@@ -346,7 +351,13 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
     labelNames: ['quota'],
     registers,
   })
-  return ({ engine, leaderChanges, pools, waiting }) => {
+  const takeSetters = [
+    registerTakes(registry, 'admitted', 'admitted', 'Admitted takes'),
+    registerTakes(registry, 'denied', 'denied', 'Denied takes'),
+    registerTakes(registry, 'shadowDenied', 'shadow_denied', 'Takes admitted only because of shadow mode'),
+  ]
+  return ({ engine, leaderChanges, pools, waiting, takes: totals }) => {
+    for (const setTakes of takeSetters) setTakes(totals)
     engineInfo.set({ engine }, 1)
     for (const metric of [changes, poolWorkers, poolFrozen, waitingTakes, longestWait]) metric.reset()
     changes.inc(leaderChanges)
@@ -358,6 +369,24 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
       waitingTakes.set({ quota }, takes)
       longestWait.set({ quota }, longestMs / 1_000)
     }
+  }
+}
+
+/** Registers the two counters of one kind of take, and returns a function that replaces their values. */
+function registerTakes(registry: Registry, kind: keyof TakeCounts, name: string, help: string) {
+  const registers = [registry]
+  const total = new Counter({ name: `leasehold_takes_${name}_total`, help: `${help}, of all quotas`, registers })
+  const byQuota = new Counter({
+    name: `leasehold_quota_takes_${name}_total`,
+    help: `${help}, by quota`,
+    labelNames: ['quota'],
+    registers,
+  })
+  return ({ all, quotas }: TotalsReport): void => {
+    total.reset()
+    total.inc(all[kind])
+    byQuota.reset()
+    for (const [quota, counts] of quotas) byQuota.inc({ quota }, counts[kind])
   }
 }
 

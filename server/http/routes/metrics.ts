@@ -4,7 +4,7 @@ import { LIMITS } from '@leasehold/protocol'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
-import { waitingMetrics } from '../observability/quota-metrics.js'
+import { takeMetrics, waitingMetrics } from '../observability/quota-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
 import { lastBackup } from './backup.js'
 import { checkReadiness } from './health.js'
@@ -54,12 +54,27 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('apply_lag', Math.max(0, commitIndex - appliedIndex))
       telemetry.gauge('applied_index', appliedIndex)
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
+      // Every page has the room that is left in the whole cluster.
+      const { plansLeft, anchorsLeft } = replica.state.listAssignments({ name: '', after: null, limit: 1 })
+      telemetry.gauge('key_plans', LIMITS.keyPlansMax - plansLeft)
+      telemetry.gauge('key_plans_limit', LIMITS.keyPlansMax)
+      telemetry.gauge('key_anchors', LIMITS.keyAnchorsMax - anchorsLeft)
+      telemetry.gauge('key_anchors_limit', LIMITS.keyAnchorsMax)
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
       const pools = poolMetrics(all, (name) => request.span.auth.may('pool:read', name))
-      const quotas = context.intake.quotas.activity.waiting.byQuota(context.clock.monotonicMs())
-      const waiting = waitingMetrics(quotas.values(), (name) => request.span.auth.may('quota:read', name))
-      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, pools, waiting })
+      const quotas = quotaMetrics(context, (name) => request.span.auth.may('quota:read', name))
+      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, pools, ...quotas })
       return reply.type(metrics.contentType).send(text)
     },
   )
+}
+
+function quotaMetrics({ intake, replica, clock }: Context, mayRead: (name: string) => boolean) {
+  const { activity } = intake.quotas
+  const nowMs = clock.monotonicMs()
+  const { quotas } = replica.state.listQuotas({ prefix: '', after: null, limit: LIMITS.pageMax })
+  return {
+    waiting: waitingMetrics(activity.waiting.byQuota(nowMs).values(), mayRead),
+    takes: takeMetrics(activity.totals(nowMs), quotas, mayRead),
+  }
 }

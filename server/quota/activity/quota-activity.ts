@@ -2,7 +2,7 @@
  * Counts the takes that this member has answered in the last minutes, per quota, and their denials per key. Each take
  * is counted by the member that replies to it, so the members' counts add up, whichever of them leads.
  *
- * Counts belong to one incarnation of a quota: one that is deleted and created again starts from zero.
+ * Recent counts belong to one incarnation of a quota: one that is deleted and created again starts from zero.
  */
 import { type DrawRequest, TAKE, type TakeItem, type TakeRequest } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -20,6 +20,7 @@ import {
   mostDeniedFirst,
 } from './report.js'
 import { ADMITTED, DENIED, SHADOW_DENIED, SPENT, STEPS_KEPT, StepCounts } from './step-counts.js'
+import { TakeTotals, type TotalsReport } from './take-totals.js'
 import { type ListWaiting, WaitingCounts } from './waiting-counts.js'
 
 interface Denial {
@@ -36,6 +37,7 @@ export class QuotaActivity {
   readonly #hash: KeyHash
   readonly #madeOf: (quota: string) => number
   readonly #quotas = new Map<string, StepCounts>()
+  readonly #totals = new TakeTotals((quota) => this.#madeOf(quota) >= 0)
   readonly #deniedKeys: WindowedCounts<string, Denial>
   readonly #shadowDeniedKeys: WindowedCounts<string, Denial>
   /** The takes of one frame have the same time and usually the same quota and plan, so they share these. */
@@ -47,8 +49,8 @@ export class QuotaActivity {
   #hasRestarted = false
 
   /**
-   * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created. All times
-   * are on the monotonic clock.
+   * `secret` only protects against hash flooding. `madeOf` returns the version at which a quota was created, or -1 if
+   * it does not exist. All times are on the monotonic clock.
    */
   constructor(
     secret: Uint8Array,
@@ -63,10 +65,19 @@ export class QuotaActivity {
     this.#hash = new KeyHash(secret)
   }
 
-  /** The number of quotas that have counts. */
+  /** The number of entries for quotas: their recent counts, and their earlier totals. */
   sizeAt(nowMs: number): number {
     this.#advance(nowMs)
-    return this.#quotas.size
+    return this.#quotas.size + this.#totals.size
+  }
+
+  /** The takes since this member started. `recent` names the quotas with recent takes: most denied first, then busiest. */
+  totals(nowMs: number): TotalsReport & { readonly recent: readonly string[] } {
+    this.#advance(nowMs)
+    const report = this.#totals.report(this.#quotas)
+    const rows = [...this.#quotas.keys()].filter((name) => report.quotas.has(name)).map((name) => this.#rowOf(name))
+    rows.sort((a, b) => denialsIn(b) - denialsIn(a) || b[1] - a[1])
+    return { ...report, recent: rows.map(([name]) => name) }
   }
 
   /**
@@ -74,15 +85,20 @@ export class QuotaActivity {
    * A `check` counts only if it is denied, because its caller then rejects a request without a take. A denial does not
    * count if its sender is going to ask again.
    */
-  countDecision({ mode, items, retriesWithinMs, denied }: TakeRequest, decision: Decision, nowMs: number): void {
+  countDecision(
+    { mode, items, retriesWithinMs, denied, batched }: TakeRequest,
+    decision: Decision,
+    nowMs: number,
+  ): void {
     if (decision.outcome === 'failed') return
     if (denied) this.countDenial(items[0]!, false, nowMs, denied)
     if (mode === TAKE.peek) return
     if (decision.outcome === 'denied') {
       if (decision.reply.retryAfterMs >= (retriesWithinMs ?? 0)) this.countDenial(decision.item, false, nowMs)
     } else if (mode !== TAKE.check) {
-      for (let at = 0; at < items.length; at++) this.#countsAt(items[at]!.quota, nowMs).add(ADMITTED, 1, this.#step)
-      if (decision.reply.how === 'shadow') this.countDenial(decision.item, true, nowMs)
+      const takes = 1 + (batched ?? 0)
+      for (let at = 0; at < items.length; at++) this.#countsAt(items[at]!.quota, nowMs).add(ADMITTED, takes, this.#step)
+      if (decision.reply.how === 'shadow') this.countDenial(decision.item, true, nowMs, takes)
     }
   }
 
@@ -156,14 +172,20 @@ export class QuotaActivity {
     this.#step = Math.floor(nowMs / L.activityStepMs)
     this.#stepEndMs = (this.#step + 1) * L.activityStepMs
     if (this.#period() === period) return
-    for (const [name, { lastStep }] of this.#quotas) if (lastStep <= this.#step - STEPS_KEPT) this.#quotas.delete(name)
+    for (const [name, { lastStep }] of this.#quotas) if (lastStep <= this.#step - STEPS_KEPT) this.#drop(name)
+    this.#totals.dropDeleted()
+  }
+
+  #drop(quota: string): void {
+    this.#totals.keep(quota, this.#quotas.get(quota)!)
+    this.#quotas.delete(quota)
+    this.#recent = null
   }
 
   #find(quota: string): StepCounts | undefined {
     const counts = this.#quotas.get(quota)
     if (counts === undefined || counts.made === this.#madeOf(quota)) return counts
-    this.#quotas.delete(quota)
-    this.#recent = null
+    this.#drop(quota)
     return undefined
   }
 
@@ -181,7 +203,7 @@ export class QuotaActivity {
     const known = this.#find(quota)
     if (known !== undefined) return known
     // Only deleted quotas can exceed the limit. Dropping the oldest entry loses nothing but recent counts.
-    if (this.#quotas.size >= L.activityQuotasMax) this.#quotas.delete(this.#quotas.keys().next().value!)
+    if (this.#quotas.size >= L.activityQuotasMax) this.#drop(this.#quotas.keys().next().value!)
     const counts = new StepCounts(quota, this.#madeOf(quota), this.#hash.ofQuota(quota), this.#step)
     this.#quotas.set(quota, counts)
     return counts

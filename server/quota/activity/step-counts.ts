@@ -1,6 +1,6 @@
 /** One quota's counts in each recent step, in a ring of fixed size. Steps are numbered from 0, and never decrease. */
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { SERIES_KINDS } from './report.js'
+import { NO_TAKES, SERIES_KINDS, type TakeCounts } from './report.js'
 
 export const ADMITTED = SERIES_KINDS.indexOf('admitted')
 export const DENIED = SERIES_KINDS.indexOf('denied')
@@ -22,6 +22,8 @@ export class StepCounts {
   lastDeniedStep = Number.NEGATIVE_INFINITY
   /** Exact up to 16 million per step, in half the memory of doubles. */
   readonly #counts = new Float32Array(STEPS_KEPT * WIDTH)
+  /** The takes of all steps before `lastStep`. */
+  #earlier = NO_TAKES
 
   constructor(name: string, made: number, hash: number, step: number) {
     this.made = made
@@ -46,7 +48,17 @@ export class StepCounts {
     return sum
   }
 
+  /** The takes of all steps, including those that have left the ring. */
+  get totals(): TakeCounts {
+    return {
+      admitted: this.#earlier.admitted + this.at(ADMITTED, this.lastStep),
+      denied: this.#earlier.denied + this.at(DENIED, this.lastStep),
+      shadowDenied: this.#earlier.shadowDenied + this.at(SHADOW_DENIED, this.lastStep),
+    }
+  }
+
   #advance(to: number): void {
+    this.#earlier = this.totals
     for (let step = Math.max(this.lastStep, to - STEPS_KEPT) + 1; step <= to; step++)
       this.#counts.fill(0, offsetOf(step), offsetOf(step) + WIDTH)
     this.lastStep = to
