@@ -73,7 +73,10 @@ export class AccessFixture {
   }
 
   async stop(): Promise<void> {
+    // The server's timers do not keep the process alive, and closing can wait for one.
+    const keepAlive = setTimeout(() => {}, 60_000)
     await this.#server?.close()
+    clearTimeout(keepAlive)
   }
 
   async init(options: RequestOptions = {}): Promise<void> {
