@@ -102,7 +102,7 @@ export class AbandonedTakes {
       calls.submit(call, clocks.monotonicMs() + RETRY_MS)
       timer = clocks.after(CLOSE_MS, () => calls.setKeepAlive(call, false))
     })
-    return this.#track(refunded.finally(() => timer.cancel()))
+    return this.track(refunded.finally(() => timer.cancel()))
   }
 
   /** Waits briefly for the lookups and refunds in flight. */
@@ -111,14 +111,15 @@ export class AbandonedTakes {
     await new Promise<void>((resolve) => {
       const timer = this.#deps.clocks.after(CLOSE_MS, resolve)
       timer.hold(true)
-      void Promise.all(this.#pending).then(() => {
+      void Promise.allSettled(this.#pending).then(() => {
         timer.cancel()
         resolve()
       })
     })
   }
 
-  #track<T>(work: Promise<T>): Promise<T> {
+  /** Makes `close` wait for `work`. */
+  track<T>(work: Promise<T>): Promise<T> {
     this.#pending.add(work)
     return work.finally(() => this.#pending.delete(work))
   }
@@ -126,7 +127,7 @@ export class AbandonedTakes {
   #advance(): void {
     while (this.#lookups < LOOKUPS_MAX && this.#backlog.length > 0) {
       const { call, untilMs } = this.#backlog.shift()!
-      if (untilMs > this.#deps.clocks.monotonicMs()) void this.#track(this.#lookUp(call, untilMs))
+      if (untilMs > this.#deps.clocks.monotonicMs()) void this.track(this.#lookUp(call, untilMs))
     }
   }
 

@@ -4,7 +4,7 @@
  *
  * A take that ends in an outage starts a silence, and the next reply to any take ends it. Probes run in between, so a
  * silence is never just a lack of traffic. The breaker is open for callers whose timeout the silence has outlasted.
- * NO_QUORUM is no reply in this sense, and neither is an admission by `whenUnavailable`.
+ * NO_QUORUM, an admission by `whenUnavailable` and the denial of a blocked key need no quorum, and so end no silence.
  */
 
 import { type ErrorCode, TAKE, takeItem } from '@leasehold/protocol'
@@ -60,7 +60,8 @@ export class Breaker {
   /** The error behind a timeout, if that is not an outage. A refused or overloaded client backs off in silence. */
   get hiddenError(): LeaseholdError | null {
     const { refusal, isOverloaded } = this.#deps.connections
-    return refusal ?? (isOverloaded ? overloadedError('the member is overloaded', { executed: 'unknown' }) : null)
+    if (refusal !== null || !(isOverloaded || this.#deps.calls.hasBacklog)) return refusal
+    return overloadedError('the member is overloaded', { executed: 'unknown' })
   }
 
   failsOpen(quota: string): boolean {
@@ -68,9 +69,12 @@ export class Breaker {
   }
 
   /** Records the result of any take. */
-  answered({ take: { items }, failsOpen }: TakeCall, admission: Admission): void {
-    if (!admission.admitted || admission.how !== 'unavailable') this.#close()
+  answered({ id, queued, take: { items }, failsOpen }: TakeCall, admission: Admission): void {
     const { quota, key } = items[0]!
+    if (!admission.admitted || admission.how !== 'unavailable') {
+      if (admission.admitted || admission.reason !== 'blocked' || key === PROBE_KEY) this.#close()
+      if (!queued) this.#deps.calls.decided(id)
+    }
     if (key === null || items.length > 1 || failsOpen === undefined) return
     const quotas = this.#failingOpen
     if (!failsOpen) quotas.delete(quota)

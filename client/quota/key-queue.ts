@@ -328,7 +328,7 @@ export class KeyQueue {
     const refund = { quota: this.#owner.quota, key: this.key, tokens: -tokens, plan, takenAtMs }
     const refunded =
       takenAtMs === undefined
-        ? adjustKey(deps, refund, { timeoutMs: deps.timeoutMs }).catch(() => false)
+        ? deps.abandonedTakes.track(adjustKey(deps, refund, { timeoutMs: deps.timeoutMs }).catch(() => false))
         : deps.abandonedTakes.refund(refund)
     void refunded.then((done) => done && this.size > 0 && this.wake())
   }

@@ -65,7 +65,7 @@ export class Reservation {
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
     const adjustment = { quota: this.quota, key: this.key, tokens: actual - this.tokens, ...this.#take }
     try {
-      return await adjustKey(this.#deps, adjustment, callOptions, this.#adjustmentId)
+      return await this.#deps.abandonedTakes.track(adjustKey(this.#deps, adjustment, callOptions, this.#adjustmentId))
     } catch (error) {
       throw error instanceof LeaseholdError ? this.#retryLater(adjustment, error) : error
     }

@@ -13,7 +13,7 @@ import {
   warnIfOverruled,
   withoutDecision,
 } from './charge.js'
-import { admitInFlight, type MarkedAdmission } from './in-flight.js'
+import { admitInFlight, DEFAULT_WAIT_MS, type MarkedAdmission } from './in-flight.js'
 import { type KeyAndCost, NO_KEY, warn } from './key-and-cost.js'
 import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
 import { errorVerdict, PASSES, toVerdict, toVerdictWithoutPlan, type Verdict } from './verdict.js'
@@ -31,7 +31,7 @@ export function chargeKey(
   const timeout = timeoutMsOf(options)
   const breaker = (limiter as { [BREAKER]?(): Breaker })[BREAKER]?.()
   if (breaker?.isSilent && !limiter.closed && passesInOutage(breaker, name, options)) {
-    if (breaker.tryBypass(name, timeout ?? parseWaitMs(wait ?? DEFAULT_WAIT, 'wait'))) return PASSES
+    if (breaker.tryBypass(name, timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS))) return PASSES
   }
   // Behind another take of its key, a request may wait for tokens without any reply of its own.
   const isBehind = breaker && wait !== undefined && internalsOf(limiter.quota(name))?.keys.has(key)
@@ -71,10 +71,15 @@ export function chargeKey(
       const cause = (error.code === 'UNREACHABLE' && hiddenErrorOf(quota)) || error
       if (isOutage(cause.code)) unanswered()
       else if (cause.code !== 'ABORTED') breaker?.rejected(name, cause.code)
-      return errorVerdict(name, cause) ?? withoutDecision(name, options, knownQuota(quota?.breaker, name), cause)
+      // A healthy cluster can miss a short wait, so only the breaker shows an outage then.
+      const isTooSoon = timeout === undefined && waitMsOf(options) < DEFAULT_WAIT_MS
+      const known = knownQuota(isTooSoon ? undefined : quota?.breaker, name)
+      return errorVerdict(name, cause) ?? withoutDecision(name, options, known, cause)
     },
   )
 }
+
+const waitMsOf = ({ wait = DEFAULT_WAIT }: AnyOptions): number => parseWaitMs(wait, 'wait')
 
 const knownQuota = (breaker: Breaker | undefined, name: string): KnownQuota => ({
   kind: 'keyed',

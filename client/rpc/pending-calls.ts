@@ -37,6 +37,8 @@ const PING_AGAIN_MS = 250
 const STALL_MS = 1_000
 /** The most unanswered calls per client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
+/** A call that is decided only after this many further calls have begun shows a backlog, for the next `forMs`. */
+const BACKLOG = { calls: 256, forMs: 1_000 } as const
 
 /** Rejections that concern this member only, so another may succeed. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
@@ -65,6 +67,7 @@ export class PendingCalls implements CallTable {
   /** Calls that are ready to be retried but lack retry budget. */
   readonly #awaitingBudget = new Set<Call>()
   #lastId = 0
+  #backlogMs = Number.NEGATIVE_INFINITY
   #closed = false
   /** Called whenever the last unanswered call finishes. */
   onIdle: (() => void) | null = null
@@ -87,6 +90,17 @@ export class PendingCalls implements CallTable {
   /** The number of unanswered calls. */
   get size(): number {
     return this.#byId.size
+  }
+
+  /** Whether the member is deciding calls, but has fallen behind. A timeout is then no sign of an outage. */
+  get hasBacklog(): boolean {
+    const { connections, wheel } = this.#deps
+    return connections.connectedEndpoint !== null && wheel.stalls.runningMs(this.#backlogMs) < BACKLOG.forMs
+  }
+
+  /** Records a decision that waited for nothing but earlier calls. */
+  decided(id: number): void {
+    if ((this.#lastId - id) >>> 0 >= BACKLOG.calls) this.#backlogMs = this.#deps.clocks.monotonicMs()
   }
 
   /**
@@ -227,6 +241,8 @@ export class PendingCalls implements CallTable {
     for (const [id, attempt, code, fields] of replies) {
       const call = this.#byId.get(id)
       if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
+      // A late admission is not counted, because it may come from a member that fails open.
+      else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.decided(id)
     }
     this.#outbox.schedule()
   }

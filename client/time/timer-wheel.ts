@@ -84,6 +84,8 @@ export class TimerWheel {
   #watchUntilMs = 0
   /** When the timer should fire. Running much later than that reveals a stall. */
   #expectedMs = Number.POSITIVE_INFINITY
+  /** The timer has not fired since a stall was noticed, so any further delay is part of the same stall. */
+  #isStalled = false
   /** Deadlines that are due, and wait for pending I/O to be handled first. */
   readonly #deferred: Deadline[] = []
 
@@ -132,14 +134,16 @@ export class TimerWheel {
   checkStall(): number {
     const nowMs = this.#clocks.monotonicMs()
     if (nowMs - this.#expectedMs < LATE_MS) return nowMs
-    this.stalls.record(this.#expectedMs, nowMs)
     const fromMs = this.#expectedMs - TICK_MS
+    const isNew = !this.#isStalled
+    this.stalls.record(isNew ? this.#expectedMs : fromMs, nowMs)
+    this.#isStalled = true
     this.#expectedMs = nowMs + TICK_MS
-    for (const item of this.#deferred) if (item.bucket === -2) extend(item, fromMs, nowMs)
+    for (const item of this.#deferred) if (item.bucket === -2) extend(item, fromMs, nowMs, isNew)
     for (const ring of this.#rings) {
       if (ring === undefined) continue
       for (let item = ring.next; item !== ring; item = item.next) {
-        if (item instanceof Deadline) extend(item, fromMs, nowMs)
+        if (item instanceof Deadline) extend(item, fromMs, nowMs, isNew)
       }
     }
     return nowMs
@@ -193,6 +197,7 @@ export class TimerWheel {
 
   #fire(): void {
     const nowMs = this.checkStall()
+    this.#isStalled = false
     this.#timer = null
     const dueItems = this.#takeDue(nowMs)
     this.#armedMs = Number.POSITIVE_INFINITY
@@ -266,10 +271,10 @@ export class TimerWheel {
 }
 
 /** Gives a deadline the time that it had left when a stall began. */
-function extend(item: Deadline, fromMs: number, nowMs: number): void {
+function extend(item: Deadline, fromMs: number, nowMs: number, isNewStall: boolean): void {
   const deadlineMs = nowMs + Math.min(item.deadlineMs - fromMs, WATCH_MS)
   if (deadlineMs <= item.deadlineMs || item.extensions === EXTENSIONS_MAX) return
-  item.extensions++
+  if (isNewStall) item.extensions++
   if (item.callMs >= item.deadlineMs) item.callMs = deadlineMs
   item.deadlineMs = deadlineMs
 }

@@ -4,7 +4,7 @@ import { LeaseholdError, type QuotaSpecInput } from '@leasehold/client'
 import { responseTo } from '@leasehold/client/internals'
 import { type FetchRateLimitOptions, type Limiter, rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { TestTime } from '@leasehold/client/testing'
-import { type ErrorCode, OK, TAKE_TIMED_OUT, TAKEN, type Taken } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, EXCEEDED, OK, TAKE_TIMED_OUT, TAKEN, type Taken } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { type MemoryCluster, pause, startServing } from '../../support/memory-cluster.js'
 import { captureWarnings } from '../support/assertions.js'
@@ -216,6 +216,75 @@ t.test('a timeout while other takes get replies does not open it', async (t) => 
   await get()
   await world.time.until(slow)
   t.equal((await get()).decided, true)
+})
+
+t.test('a flood that the member falls behind on is no outage, even if every reply is late', async (t) => {
+  const denial = EXCEEDED.encode({
+    detail: '',
+    retryAfterMs: 9_000,
+    remaining: 0,
+    limit: 2,
+    resetMs: 9_000,
+    whenUnavailable: 'allow',
+  })
+  for (const [[code, ...fields], firstMs, options] of [
+    [admitted({ whenUnavailable: 'allow' }), 10, {}],
+    [admitted({ whenUnavailable: 'allow' }), 10, { wait: 300 }],
+    [[ERRORS.QUOTA_EXCEEDED.wire, ...denial], 300, {}],
+  ] as const) {
+    const { world, client, get } = await scripted()
+    let delayMs: number = firstMs
+    world.answer = ({ connection, id, attempt }) => {
+      world.time.after(delayMs++, () => connection.reply([id, attempt, code, fields]))
+      return null
+    }
+    const flood = () =>
+      Promise.all(Array.from({ length: 500 }, (_, n) => send(world.time, client, { key: () => n, ...options })))
+    // Until its first reply, the member cannot be told from a frozen one.
+    if (firstMs > 250) {
+      void flood()
+      await world.time.advance(firstMs + 10)
+    }
+    const undecided = (await world.time.until(flood())).filter(({ decided }) => !decided)
+    t.same([...new Set(undecided.map(({ status }) => status))], [503])
+    world.freeze()
+    await world.time.advance(1_000)
+    t.equal((await get({ key: () => 'later' })).status, 200, 'an outage after the flood fails open')
+  }
+})
+
+t.test('a wait that is shorter than a round trip is no outage', async (t) => {
+  for (const wait of [0, 20]) {
+    const { world, get } = await scripted()
+    world.network.latencyMs = () => 30
+    for (const n of [1, 2, 3]) t.equal((await get({ key: () => n, wait })).status, 503)
+    world.kill()
+    await get({ wait })
+    await world.time.advance(300)
+    t.match(await get({ wait }), { status: 200, tookMs: 0 })
+  }
+})
+
+t.test('requests of a blocked key do not keep the breaker closed without a quorum', async (t) => {
+  const { cluster, client } = await real(t, 3, { ...RATE, perKey: true })
+  const service = cluster.client({}, [cluster.followers[0]])
+  const get = (key: string) => send(cluster.time, service, { key: () => key })
+  for (const key of ['abuser', '(probe)']) await cluster.until(client.quota('api').block(key, '1h'))
+  await cluster.until(get('acme'))
+  await cluster.advance(500)
+  for (const member of cluster.members) member.isolate()
+  const results = await cluster.until(Promise.all([get('abuser'), get('acme').then(() => get('acme'))]))
+  t.match(results, [{ status: 429 }, { status: 200, tookMs: 0 }])
+  cluster.network.heal()
+  await cluster.advance(3_000)
+  t.equal((await cluster.until(get('abuser'))).status, 429, 'a blocked probe still closes it')
+})
+
+t.test('closing the client completes the refunds of requests that do not count', async (t) => {
+  const { cluster, client } = await real(t, 1, { perKey: true, bandwidths: ['5/h'] })
+  const requests = [1, 2, 3].map(() => send(cluster.time, client, { key, count: [401], wait: '2s' }))
+  await cluster.until(Promise.all(requests).then(() => client.close()))
+  t.equal((await cluster.until(cluster.client().check('api', 'acme'))).remaining, 5)
 })
 
 t.test('a stall of this process does not open it', async (t) => {

@@ -128,3 +128,20 @@ t.test('a request to an unreachable cluster still times out', async (t) => {
     t.ok(ms >= leastMs && ms <= mostMs, `timeout ${timeout} ms, ${stallsMs.length} stalls: ${ms} ms`)
   }
 })
+
+t.test('a stall counts once, however many calls begin during it', async (t) => {
+  const { world, client } = setUp()
+  await world.time.until(client.ready())
+  world.machine.stall(2_000)
+  const reads = []
+  for (let ms = 0; ms < 2_000; ms += 40) {
+    reads.push(
+      client.list({ timeout: TIMEOUT_MS }).then(
+        () => 'ok',
+        ({ code }) => code,
+      ),
+    )
+    await world.time.advance(40)
+  }
+  t.same([...new Set(await world.time.until(Promise.all(reads)))], ['ok'])
+})
