@@ -9,6 +9,28 @@ from .._runtime import lock
 
 _FAILURES_TO_OPEN = 2
 _PAUSE_MIN, _PAUSE_MAX = 0.25, 2.0
+_BACKLOG_REQUESTS, _BACKLOG_SECONDS = 64, 1.0
+
+
+class Backlog:
+    """Detects a flood: the cluster decides a request, but only after many others have begun."""
+
+    def __init__(self) -> None:
+        self._begun = 0
+        self._seen_at = -math.inf
+
+    def begin(self) -> int:
+        """Returns the request's number."""
+        with lock():
+            self._begun += 1
+            return self._begun
+
+    def decided(self, number: int) -> None:
+        if self._begun - number >= _BACKLOG_REQUESTS:
+            self._seen_at = time.monotonic()
+
+    def explains_timeout(self, started: float) -> bool:
+        return started < self._seen_at + _BACKLOG_SECONDS
 
 
 class CircuitBreaker:

@@ -23,7 +23,7 @@ from .._transport import OUTAGE, REDIALS_MAX, Call
 from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
-from ._breaker import CircuitBreaker
+from ._breaker import Backlog, CircuitBreaker
 from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
 from ._outage import FORBIDDEN, Policy, choice_for
 from ._request import NO_KEY, Request, RequestHeaders, TrustedProxies, address_key, to_key
@@ -102,6 +102,7 @@ class Limiter:
         self._proxies = TrustedProxies(options["trusted_proxies"])
         self.wait = check_seconds(options["wait"], "wait")
         self._timeout = check_seconds(options["timeout"], "timeout", 0.001, 3600)
+        self._backlog = Backlog()
         self._breaker = CircuitBreaker(self._timeout)
         self._policy: Policy = "unknown"
         self._read_setting_at = -math.inf if options["when_unavailable"] is None else math.inf
@@ -162,6 +163,7 @@ class Limiter:
         probing, started = self._breaker.open, time.monotonic()
         if probing and not self._breaker.start_probe():
             return self._undecided(self._fails_open)
+        number = self._backlog.begin()
         try:
             # A probe does not wait for tokens, because other requests depend on its result.
             sent, admission = await self._admit(take, 0.0 if probing else self.wait)
@@ -172,6 +174,8 @@ class Limiter:
                     sent, admission = await self._admit(take, self.wait)
         except LeaseholdError as error:
             return self._failed(error, started)
+        if not admission._failed_open:
+            self._backlog.decided(number)
         self._breaker.succeeded()
         try:
             await self._read_setting()
@@ -242,6 +246,8 @@ class Limiter:
         return await self._quota._admit(take, wait, self._timeout, self._passes_despite, repeats_if_cut=REDIALS_MAX)
 
     def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
+        if error.code == "UNREACHABLE" and self._backlog.explains_timeout(started):
+            error = LeaseholdError("OVERLOADED", "the request timed out behind a backlog")
         if error.code in OUTAGE:
             was_open = self._breaker.open
             self._breaker.failed(started)
