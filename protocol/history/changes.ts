@@ -2,7 +2,7 @@
  * The encoding of an event's details, for storage and for sessions. It is flat, because frames limit their depth.
  *
  *   reset, grant   [kind, n × (period, tokens)]
- *   plan, anchor   [kind, from, to]
+ *   plan, anchor   [kind, from, to], and then true for the anchor of a subscription
  *   erased, kept   [kind, usage, plans, anchors]
  *   settings       ['settings', omitted, n × (setting, from, to)]
  */
@@ -37,6 +37,7 @@ export function detailsFromFields(fields: readonly unknown[]): EventDetails {
 
 function changeFields(change: QuotaChange): readonly unknown[] {
   if ('tokens' in change) return [change.kind, ...Object.entries(change.tokens).flat()]
+  if ('subscribed' in change) return [change.kind, change.from, change.to, change.subscribed]
   if ('from' in change) return [change.kind, change.from, change.to]
   return [change.kind, change.usage, change.plans, change.anchors]
 }
@@ -53,7 +54,7 @@ function changeFromFields([kind, ...values]: readonly unknown[]): QuotaChange | 
     case 'plan':
       return { kind, ...fromAndTo(checkText) }
     case 'anchor':
-      return { kind, ...fromAndTo(checkNatural) }
+      return { kind, ...fromAndTo(checkNatural), ...(values[2] === true && { subscribed: true }) }
     case 'erased':
     case 'kept':
       return {

@@ -95,7 +95,8 @@ export type QuotaChange =
   /** For each period, the tokens that a reset moved to `cleared`, or that a grant added (or if negative, took back). */
   | { readonly kind: 'reset' | 'grant'; readonly tokens: { readonly [Per in Period]?: number } }
   | { readonly kind: 'plan'; readonly from: string | null; readonly to: string | null }
-  | { readonly kind: 'anchor'; readonly from: number | null; readonly to: number | null }
+  /** `subscribed` marks a subscription, which also started a new month. Its anchor may stay the same. */
+  | { readonly kind: 'anchor'; readonly from: number | null; readonly to: number | null; readonly subscribed?: true }
   /** The number of keys that had usage, an assigned plan, and an anchor. */
   | { readonly kind: 'erased' | 'kept'; readonly usage: number; readonly plans: number; readonly anchors: number }
 

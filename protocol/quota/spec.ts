@@ -320,13 +320,19 @@ export function planOf({ plans }: QuotaSpec, name: string): QuotaPlan | undefine
   return Object.hasOwn(plans, name) ? plans[name] : undefined
 }
 
+/** The CLI and the Python client call bandwidths rates. */
+const fieldHint = (field: string): string =>
+  /^(rate|removeRate)s?$/.test(field)
+    ? `: did you mean ${field.startsWith('rate') ? 'bandwidths' : 'removeBandwidths'}?`
+    : ''
+
 /** Validates a user-supplied spec and fills in defaults. Throws ProtocolError INVALID_ARGUMENT, naming the field. */
 export function checkQuotaSpec(value: unknown): QuotaSpec {
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw invalidValue('quota', 'an object', value)
   const given: Record<string, unknown> = { ...value }
   for (const field of Object.keys(given))
-    if (!QUOTA_FIELD_NAMES.includes(field)) throw invalidArgument(`${field} is not a quota field`)
+    if (!QUOTA_FIELD_NAMES.includes(field)) throw invalidArgument(`${field} is not a quota field${fieldHint(field)}`)
   const { bandwidths, allowances, timeZone, keys = [], plans = {} } = given
   const limit = checkLimit(bandwidths, allowances, '')
   return checkConstraints({
@@ -438,7 +444,8 @@ function checkPlans(value: unknown): QuotaSpec['plans'] {
     const field = `plans.${checkName(name, 'plan name')}`
     if (typeof plan !== 'object' || plan === null) throw invalidValue(field, 'an object', plan)
     const { bandwidths, allowances, ...rest } = plan as Record<string, unknown>
-    for (const other of Object.keys(rest)) throw invalidArgument(`${field}.${other} is not a plan field`)
+    for (const other of Object.keys(rest))
+      throw invalidArgument(`${field}.${other} is not a plan field${fieldHint(other)}`)
     return [name, checkLimit(bandwidths, allowances, `${field}.`)] as const
   })
   return Object.fromEntries(plans)

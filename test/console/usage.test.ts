@@ -1,7 +1,7 @@
 /** What the console derives from the usage report, how it downloads it, and how it retries a grant. */
 import { ApiError } from '@leasehold/console/api/request.js'
 import { type Attempt, Attempts } from '@leasehold/console/ui/attempt.js'
-import { describeChange } from '@leasehold/console/views/history/describe-event.js'
+import { describeChange, describeEvent } from '@leasehold/console/views/history/describe-event.js'
 import { describeReset, resetScopes } from '@leasehold/console/views/quotas/usage/adjustments.js'
 import { formatWindow, parseGrant, type UsageRow, zoneOf } from '@leasehold/console/views/quotas/usage/model.js'
 import { type ReadUsage, readCsv, readPage } from '@leasehold/console/views/quotas/usage/report.js'
@@ -116,7 +116,9 @@ t.test('a change is described with its amounts', async (t) => {
     'took back 2,000 tokens for the month, took back 1 token for the day',
   )
   t.equal(describeChange({ kind: 'anchor', from: 31, to: null }), 'from day 31 to no anchor')
-  t.equal(describeChange({ kind: 'anchor', from: 3, to: 3 }), 'started a new month')
+  const change = { kind: 'anchor', from: null, to: 3, subscribed: true } as const
+  t.equal(describeChange(change), 'new month, anchored on day 3')
+  t.equal(describeEvent({ type: 'quotaSet', change }).label, 'Subscribed')
   t.equal(
     describeChange({ kind: 'erased', usage: 2, plans: 1, anchors: 0 }),
     'Erased the usage of 2 keys, 1 assigned plan and 0 anchors',

@@ -67,6 +67,7 @@ t.test('only sessions of a revision that knows it receive the change, which the 
     { kind: 'grant', tokens: { day: -5, month: Number.MAX_SAFE_INTEGER } },
     { kind: 'plan', from: null, to: 'pro' },
     { kind: 'anchor', from: 17, to: null },
+    { kind: 'anchor', from: 3, to: 3, subscribed: true },
     { kind: 'erased', usage: 3, plans: 2, anchors: 0 },
     { kind: 'kept', usage: 0, plans: 1, anchors: 2 },
   ]

@@ -47,3 +47,9 @@ t.test('a value of the wrong type is never taken for an empty update', async (t)
   ] as const)
     t.throws(() => updateQuotaSpec(stored(quotas.tiers), update as never), { code: 'INVALID_ARGUMENT', message })
 })
+
+t.test('rates are pointed to bandwidths', async (t) => {
+  const update = (given: object) => () => updateQuotaSpec(stored(quotas.tiers), given)
+  t.throws(update({ rates: ['1/s'] }), { message: 'rates is not a quota field: did you mean bandwidths?' })
+  t.throws(update({ plans: { pro: { removeRates: ['s'] } } }), { message: /did you mean removeBandwidths\?$/ })
+})

@@ -42,7 +42,7 @@ export function describeEvent(event: {
 }): Description {
   const { type, cause, change } = event
   const disruptive = DISRUPTIVE.includes(type) && cause !== 'release'
-  const changed = change && CHANGE_LABELS[change.kind]
+  const changed = change && ('subscribed' in change ? 'Subscribed' : CHANGE_LABELS[change.kind])
   if (changed) return { label: changed, section: 'quotas', disruptive }
   if (LEASE_TYPES.includes(type)) return { label: `Lease ${type}`, section: 'leases', disruptive }
   const words = type.replace(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`)
@@ -92,8 +92,7 @@ export function describeChange(change: QuotaChange): string {
     case 'plan':
       return visible(`from ${change.from ?? 'no plan'} to ${change.to ?? 'no plan'}`)
     case 'anchor': {
-      // Only a subscription records an anchor that stays the same.
-      if (change.from === change.to) return 'started a new month'
+      if (change.subscribed) return `new month, anchored on day ${change.to}`
       const day = (anchor: number | null): string => (anchor === null ? 'no anchor' : `day ${anchor}`)
       return `from ${day(change.from)} to ${day(change.to)}`
     }

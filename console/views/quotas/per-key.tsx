@@ -100,7 +100,7 @@ function NoDeniedKeys({ top: { takes } }: { top: Top }): JSX.Element {
 }
 
 function planNote(quota: Quota, { plan, deniedPlan }: TopKey): string {
-  if (plan !== undefined) return plan
+  if (plan !== undefined) return Object.hasOwn(quota.plans ?? {}, plan) ? plan : `default; ${plan} no longer exists`
   if (deniedPlan !== undefined) return `${deniedPlan}, named by its last denied take`
   return hasPlans(quota) ? 'default, assumed' : ''
 }

@@ -66,6 +66,9 @@ export const FOREIGN_FLAGS: Readonly<Record<string, readonly string[]>> = {
   'token-file': ['credential-file'],
   lines: ['tail'],
   tz: ['time-zone'],
-  period: ['per'],
+  period: ['per', 'only'],
+  per: ['only'],
+  only: ['per'],
+  key: ['holder'],
   window: ['previous'],
 }

@@ -61,8 +61,7 @@ function describeChange(change: QuotaChange): string {
     case 'plan':
     case 'anchor': {
       const [from, to] = [change.from, change.to].map((one) => (typeof one === 'number' ? `day ${one}` : one))
-      // Only a subscription records an anchor that stays the same.
-      if (from === to) return 'started a new month'
+      if ('subscribed' in change) return `subscribed, with a new month anchored on ${to}`
       if (from === null) return `${change.kind} set to ${to}`
       return to === null ? `${change.kind} removed, was ${from}` : `${change.kind} changed from ${from} to ${to}`
     }

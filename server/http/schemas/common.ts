@@ -194,6 +194,9 @@ const Change = Type.Object(
     ),
     from: Assigned('The plan or the anchor before the change; null if there was none'),
     to: Assigned('The plan or the anchor after the change; null if it was removed'),
+    subscribed: Type.Optional(
+      Type.Boolean({ description: 'True if a subscription set the anchor, and started a new month' }),
+    ),
     usage: Type.Optional(Count('Keys whose usage was erased or kept')),
     plans: Type.Optional(Count('Keys whose assigned plan was erased or kept')),
     anchors: Type.Optional(Count('Keys whose anchor was erased or kept')),

@@ -59,7 +59,10 @@ function validate(state: State, { item, hasRoom }: UsageSubscribe, months: reado
   const { quotas, keyPlans, anchors, limits } = state
   const { quota, key, plan, atMs } = item
   if (plan !== null && planOf(quotas.get(quota)!.spec, plan) === undefined)
-    return rejected('INVALID_ARGUMENT', `${quota} has no plan ${plan}`)
+    return rejected(
+      'INVALID_ARGUMENT',
+      `${quota} has no plan ${plan}; to subscribe under its default limits, use a null plan (None in Python, --no-plan in the CLI)`,
+    )
   if (plan !== null && keyPlans.get(quota, key) === null && keyPlans.table.size >= limits.keyPlansMax)
     return atClusterLimit('plan override', limits.keyPlansMax)
   if (anchors.get(quota, key) === null && anchors.table.size >= limits.keyAnchorsMax)
@@ -112,5 +115,10 @@ function assign({ keyPlans, anchors, events }: State, { item, principal }: Usage
     events.emitQuota('quotaSet', quota, version, principal, key, { kind: 'plan', from: oldPlan, to: plan })
   }
   anchors.set(quota, key, anchor, false)
-  events.emitQuota('quotaSet', quota, version, principal, key, { kind: 'anchor', from: oldAnchor, to: anchor })
+  events.emitQuota('quotaSet', quota, version, principal, key, {
+    kind: 'anchor',
+    from: oldAnchor,
+    to: anchor,
+    subscribed: true,
+  })
 }

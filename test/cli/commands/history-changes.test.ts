@@ -54,7 +54,6 @@ t.test('each change to a key has its details', async (t) => {
   const event: EventBody = JSON.parse(await ok('history --holder acme-2 --json'))
   t.strictSame(event.change, { kind: 'plan', from: null, to: 'pro' })
   t.strictSame(cellsWithPrincipal(event).slice(-2), ['plan set to pro', event.principal])
-  t.match(eventCells({ ...event, change: { kind: 'anchor', from: 3, to: 3 } }).at(-1), /: started a new month$/)
   const later = { ...event, change: { kind: 'later' } } as unknown as EventBody
   t.equal(eventCells(later).at(-1), `by ${event.principal}: {"kind":"later"}`)
 })

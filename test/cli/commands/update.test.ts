@@ -6,10 +6,13 @@ import { applyCluster } from '../support/apply-cluster.js'
 
 const { run, ok, writes, state } = await applyCluster(t)
 const changesIn = (out: string): string => out.match(/(?<=^ {4}).*/gm)?.join('; ') ?? out
+const warned = (warning?: string): string => (warning ? `leasehold: warning: quota api: ${warning}\n` : '')
+const uncounted = (per: string): string =>
+  `this stops counting usage per ${per}, because no allowance with that period remains`
 
 const SPECS = {
-  api: `--per-key --rate 60/m:10 --allowance 9/day --time-zone Asia/Tokyo --shadow --when-unavailable allow --key k=org \
---plan pro=600/m --plan-allowance pro=99/month`,
+  api: `--per-key --rate 60/m:10 --allowance 900/day --time-zone Asia/Tokyo --shadow --when-unavailable allow --key k=org \
+--plan pro=600/m --plan-allowance pro=9900/month`,
   child: '--rate 5/s --rate 60/m --parent org --weight 3 --guaranteed 10 --no-borrow --initial 1',
 }
 type Name = keyof typeof SPECS
@@ -22,23 +25,33 @@ async function update(name: Name, flags: string) {
 }
 
 t.test('an update changes only what it names, and repeating it writes nothing', async (t) => {
-  const cases: [Name, flags: string, changes: string][] = [
+  const cases: [Name, flags: string, changes: string, warning?: string][] = [
     ['api', '--rate 120/m', 'rate: 60/m:10 -> 120/m:10'],
     ['api', '--rate 120/60s --burst 120', 'rate: 60/m:10 -> 120/m'],
     ['api', '--burst 20', 'rate: 60/m:10 -> 60/m:20'],
     ['api', '--plan pro=900/m --burst 20', 'plans.pro.rate: 600/m -> 900/m:20'],
-    ['api', '--allowance 0/day', 'allowance: 9/day -> 0/day'],
-    ['api', '--plan-allowance constructor=1/day', 'plans.constructor.allowance: (none) -> 1/day'],
+    ['api', '--allowance 0/day', 'allowance: 900/day -> 0/day'],
+    [
+      'api',
+      '--plan-allowance constructor=1/day',
+      'plans.constructor.allowance: (none) -> 1/day',
+      'this creates the plan constructor',
+    ],
     ['api', '--no-shadow', 'shadow: true -> false'],
     ['api', '--shadow=false', 'shadow: true -> false'],
     ['api', '--time-zone UTC', 'timeZone: Asia/Tokyo -> UTC'],
     ['api', '--when-unavailable deny', 'whenUnavailable: allow -> deny'],
     ['api', '--remove-rate m', 'rate: 60/m:10 -> (none)'],
-    ['api', '--remove-allowance day', 'allowance: 9/day -> (none)'],
+    ['api', '--remove-allowance day', 'allowance: 900/day -> (none)', uncounted('day')],
     ['api', '--remove-key k --key j=org', 'keys.k: org -> (none); keys.j: (none) -> org'],
     ['api', '--remove-plan-rate pro=m', 'plans.pro.rate: 600/m -> (none)'],
-    ['api', '--remove-plan-allowance pro=month', 'plans.pro.allowance: 99/month -> (none)'],
-    ['api', '--remove-plan pro', 'plans.pro.rate: 600/m -> (none); plans.pro.allowance: 99/month -> (none)'],
+    ['api', '--remove-plan-allowance pro=month', 'plans.pro.allowance: 9900/month -> (none)', uncounted('month')],
+    [
+      'api',
+      '--remove-plan pro',
+      'plans.pro.rate: 600/m -> (none); plans.pro.allowance: 9900/month -> (none)',
+      uncounted('month'),
+    ],
     ['child', '--weight 1 --no-initial', 'weight: 3 -> 1; initial: 1 -> (none)'],
     ['child', '--remove-rate s --burst 7', 'rate: 5/s -> (none); rate: 60/m -> 60/m:7'],
     [
@@ -47,9 +60,9 @@ t.test('an update changes only what it names, and repeating it writes nothing', 
       'parent: org -> (none); guaranteedPercent: 10 -> 0; borrow: false -> true',
     ],
   ]
-  for (const [name, flags, changes] of cases) {
+  for (const [name, flags, changes, warning] of cases) {
     const { code, out, err } = await update(name, flags)
-    t.same([code, changesIn(out), err], [0, changes, ''], flags)
+    t.same([code, changesIn(out), err], [0, changes, warned(warning)], flags)
     t.same([await ok(`quota update ${name} ${flags}`), writes.length], ['no changes\n', 1], flags)
   }
 })
@@ -58,7 +71,7 @@ t.test('it warns about limits that remain, and removals that match nothing', asy
   const cases = {
     '--rate 5/s --json': 'the rate 60/m:10 still applies, and is stricter; to remove it, use --remove-rate m',
     '--plan pro=1/s --dry-run': 'the rate 600/m of plan pro still applies; to remove it, use --remove-plan-rate pro=m',
-    '--allowance 5000/month': 'the allowance 9/day still applies; to remove it, use --remove-allowance day',
+    '--allowance 5000/month': 'the allowance 900/day still applies; to remove it, use --remove-allowance day',
     '--remove-plan por': 'there is no plan por to remove',
     '--remove-key j': 'there is no override of j to remove',
     '--remove-rate h': 'there is no rate per h to remove',
@@ -66,6 +79,36 @@ t.test('it warns about limits that remain, and removals that match nothing', asy
   }
   for (const [flags, warning] of Object.entries(cases))
     t.match(await update('api', flags), { code: 0, err: `leasehold: warning: quota api: ${warning}\n` })
+})
+
+t.test('it warns about the wrong kind of limit, an unreachable limit, and new or removed plans', async (t) => {
+  const spec =
+    '--per-key --rate 1/s --plan pro=600/m --plan-allowance pro=1000/day --plan-allowance pro=10000/month --plan big=9/s'
+  const assigned = `plan big has 1 assigned key; removing it leaves them at the quota's own rate. To avoid that, keep the plan until they are reassigned with "leasehold quota key api KEY --plan PLAN"`
+  const cases = {
+    '--plan pro=2000/day':
+      'this adds the rate 2000/d, and the allowance 1000/day of plan pro still applies; to change the allowance instead, use --plan-allowance pro=2000/day --remove-plan-rate pro=d',
+    '--plan-allowance pro=900/minute --dry-run':
+      'this adds the allowance 900/minute, and the rate 600/m of plan pro still applies; to change the rate instead, use --plan pro=900/m',
+    '--plan-allowance pro=30000/month': '',
+    '--plan-allowance pro=2000/day': '',
+    '--plan-allowance pro=50000/month':
+      '50000/month cannot be reached: the allowance 1000/day of plan pro admits only about 30000 in that time',
+    '--plan-allowance PRO=1/day': 'this creates the plan PRO; did you mean pro?',
+    '--remove-plan big --dry-run': assigned,
+    '--remove-plan big': assigned,
+  }
+  for (const [flags, warning] of Object.entries(cases)) {
+    await ok(`quota set api ${spec}`)
+    await ok('quota key api ann --plan big')
+    t.match(await run(`quota update api ${flags}`), { code: 0, err: warned(warning) }, flags)
+  }
+  t.match(
+    await ok('quota key api ann'),
+    /^1 of 1 left.* under the default limits, because its plan big no longer exists/,
+  )
+  t.match(await ok('quota key api ann --under-plan pro'), /^1 of 1 left.* under the default limits/)
+  t.match((await run('quota set api --per-key --allowance 1/day')).err, new RegExp(`^${warned(uncounted('month'))}`))
 })
 
 t.test('a mistake changes nothing', async (t) => {
@@ -80,7 +123,12 @@ t.test('a mistake changes nothing', async (t) => {
     ['api', '--shadow --if-version 0', 2, /from 1/],
     ['api', '--shadow --if-version 1', 1, /VERSION_CHANGED/],
     ['api', '--rate 1/m --remove-rate m', 1, /names a period of rates twice/],
-    ['api', '--remove-rate m --remove-allowance day', 1, /cannot update api: rates must have 1 to 4/],
+    [
+      'api',
+      '--remove-rate m --remove-allowance day',
+      1,
+      /cannot update api: the update leaves rates and allowances empty/,
+    ],
     ['api', '--remove-rate m --burst 2', 1, /it has no rate/],
     ['api', '--no-per-key', 1, /unless --per-key/],
     ['child', '--burst 2', 1, /it has the rates 5\/s and 60\/m, so --burst needs a --rate/],

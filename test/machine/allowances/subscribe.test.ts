@@ -179,8 +179,8 @@ t.test('the history shows every subscription, and no repeat', async (t) => {
   const first = f.payment('pro')
   t.match(f.machine.apply(f.entry(f.nowMs, [first, first, f.payment('pro')])).events, [
     { holder: 'k', principal: 'operator', change: { kind: 'plan', from: null, to: 'pro' } },
-    { change: { kind: 'anchor', from: null, to: 1 } },
-    { change: { kind: 'anchor', from: 1, to: 1 } },
+    { change: { kind: 'anchor', from: null, to: 1, subscribed: true } },
+    { change: { kind: 'anchor', from: 1, to: 1, subscribed: true } },
   ])
 })
 
@@ -196,7 +196,10 @@ t.test('a rejected subscription changes nothing', async (t) => {
   const error = (command: Command) => unchanged(() => f.do(command).fields[0])
   const outcome = (command: UsageSubscribe) => unchanged(() => f.outcome(command).outcome)
   const payment = f.payment('pro')
-  t.equal(error(f.payment('gold')), 'q has no plan gold')
+  t.equal(
+    error(f.payment('gold')),
+    'q has no plan gold; to subscribe under its default limits, use a null plan (None in Python, --no-plan in the CLI)',
+  )
   t.match(error({ ...payment, item: { ...payment.item, windows: [] } }), /do not contain the date/)
   t.equal(outcome({ ...payment, hasRoom: false }), 'denied')
   t.equal(outcome({ ...payment, item: { ...payment.item, version: 0 } }), 'outdated')

@@ -4,6 +4,7 @@ import {
   checkPrincipal,
   hasRole,
   isNameless,
+  Rights,
   type Role,
   type Rule,
   splitPrincipals,
@@ -16,6 +17,7 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { parseRule, ruleText } from '../../flags/role-rules.js'
 import { command, EXIT, type Io, UsageError } from '../../framework/command.js'
 import { formatPairs, jsonLine, table } from '../../io/output.js'
+import { shellQuote } from '../../io/shell.js'
 import { keyCommands } from './keys.js'
 
 const ROLE = [{ name: 'ROLE', format: 'name' }] as const
@@ -26,6 +28,14 @@ function showRole(response: ApiResponse<Role>, json: boolean, io: Io): void {
   const { name, rules, principals } = response.body
   const lines = [['role', name], ...ruleLines(rules), ['for', principals.join(' ') || 'nobody']] as const
   io.out(json ? jsonLine(response) : formatPairs(lines, io.color))
+}
+
+/** The parts of `rules` that the role no longer allows in full. */
+function droppedRules(rules: readonly Rule[], role: Role): Rule[] {
+  const rights = new Rights([role])
+  return rules
+    .map(({ prefix, verbs }) => ({ prefix, verbs: verbs.filter((verb) => !rights.may(verb, prefix)) }))
+    .filter(({ verbs }) => verbs.length > 0)
 }
 
 const set = command({
@@ -75,6 +85,11 @@ const set = command({
     const response = await http.request<Body<'Role'>>({ method: 'PUT', path: rolePath(role), body })
     const removed = before.body.principals?.filter((principal) => !hasRole(principal, response.body)) ?? []
     if (removed.length > 0) io.err(`${role} was removed from: ${removed.join(' ')}\n`)
+    const dropped = droppedRules(before.body.rules ?? [], response.body).map(ruleText)
+    if (dropped.length > 0)
+      io.err(
+        `leasehold: warning: --allow replaces all rules of ${role}, and dropped some; to restore them, repeat the command and add ${dropped.map((rule) => `--allow ${shellQuote(rule)}`).join(' ')}\n`,
+      )
     return showRole(response, settings.json, io)
   },
 })

@@ -5,7 +5,6 @@ import {
   LIMITS,
   missingQuotaRight,
   periodsOf,
-  planOf,
   QUOTA_DEFAULTS,
   type QuotaSpec,
   quotaSettingChanges,
@@ -15,10 +14,8 @@ import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
-import { formatDuration } from '../../io/output.js'
 import { isKnownTimeZone } from '../../io/zoned-time.js'
-import { quotaPath } from '../quota/format.js'
-import { hasUsage, keepsRecords, wouldEraseText } from '../quota/records.js'
+import { endingOf, hasUsage, keepsRecords, removedPlanWarnings, wouldEraseText } from '../quota/records.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
 import { type Caller, readAll, type Stored } from './cluster-state.js'
 import type { Section } from './definitions.js'
@@ -250,8 +247,6 @@ function checkAllowances({ name, before, after, report }: QuotaChange, { warn }:
   }
 }
 
-const endingOf = ({ after }: QuotaChange): string => (after === null ? 'deleting the quota' : 'turning off per-key')
-
 /**
  * For a per-key quota that is deleted or becomes shared. Refuses to erase usage. Warns that the usage will expire,
  * which `strict` refuses too.
@@ -279,30 +274,8 @@ async function checkOrphans(
   keeps: boolean,
   { strict, warn }: PlanContext,
 ): Promise<void> {
-  const { name, before, after, report } = change
-  const removed = Object.keys(before?.plans ?? {}).filter((plan) => after === null || !planOf(after, plan))
-  if (removed.length === 0) return
-  const { body } = await http.request<Body<'Usage'> | null>({
-    method: 'GET',
-    path: `${quotaPath(name)}/usage`,
-    expect: [404],
-  })
-  const fate = keeps
-    ? `keeps these assignments for at least ${formatDuration(LIMITS.usageKeptMs)}, and then deletes them unless it is undone`
-    : 'deletes these assignments'
-  const effect = after?.perKey
-    ? `removing it leaves them at the quota's own rate. To avoid that, keep the plan until they are reassigned with "leasehold quota key ${name} KEY --plan PLAN"`
-    : `${endingOf(change)} ${fate}`
-  for (const plan of removed) {
-    const count = body?.plans?.find((one) => one.plan === plan)?.assignedKeys
-    if (count === 0) continue
-    const message = `plan ${plan} ${describeCount(count)}; ${effect}`
-    if (strict) report(message, 'plans')
-    else warn(`quota ${name}: ${message}`)
+  for (const message of await removedPlanWarnings(http, change, keeps)) {
+    if (strict) change.report(message, 'plans')
+    else warn(`quota ${change.name}: ${message}`)
   }
-}
-
-function describeCount(count: number | undefined): string {
-  if (count === undefined) return 'may have assigned keys, which a server before 0.4.0 cannot count'
-  return `has ${count} assigned ${count === 1 ? 'key' : 'keys'}`
 }

@@ -24,6 +24,7 @@ import { take } from './take.js'
 import { update } from './update.js'
 import { buildUpdate, flagOf } from './update-flags.js'
 import { usage } from './usage.js'
+import { printWarnings, uncountedWarnings } from './warnings.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -80,6 +81,7 @@ const set = command({
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
     if (!before) return
     const after = checkQuotaSpec(spec)
+    printWarnings(name, uncountedWarnings(before, after), io)
     const updated = () => updateQuotaSpec(before, buildUpdate(settings, given))
     warnOfDropped({ noun: 'quota', before, after, updated, changesOf: quotaSettingChanges, flagOf }, call)
   },

@@ -40,8 +40,16 @@ function keyStateText(body: Body<'KeyState'>): string {
   return body.pausedMs === undefined ? balanceText(body) : `paused for ${formatDuration(body.pausedMs)}`
 }
 
-function planNote(assigned: string | null, selected: string | undefined): string {
+async function planNote(
+  http: HttpClient,
+  name: string,
+  assigned: string | null,
+  selected: string | undefined,
+): Promise<string> {
   if (assigned === null) return selected === undefined ? '' : ` under plan ${selected}`
+  const quota = await tryGet<Body<'Quota'>>(http, quotaPath(name))
+  if (quota !== null && !Object.hasOwn(quota.plans ?? {}, assigned))
+    return ` under the default limits, because its plan ${assigned} no longer exists`
   return ` under its plan ${assigned}${(selected ?? assigned) === assigned ? '' : `, which overrides ${selected}`}`
 }
 
@@ -134,7 +142,10 @@ const key = command({
     if (settings.json) return io.out(jsonWithWaiting(response, waiting))
     const hasPlan = (response.body.plan ?? selected) !== undefined
     const denied = hasPlan ? null : await readUnderDeniedPlan(http, name, key, io)
-    const { body, note } = denied ?? { body: response.body, note: planNote(response.body.plan, selected) }
+    const { body, note } = denied ?? {
+      body: response.body,
+      note: await planNote(http, name, response.body.plan, selected),
+    }
     const anchorNote = body.anchor === undefined ? '' : `; anchor day ${body.anchor}`
     const waitingNote = waiting === undefined ? '' : `; waiting: ${waitingText(waiting)}`
     const tables = limitsTable(body.limits, io.color) + (await usageText(http, name, body, isNewAnchor, io))

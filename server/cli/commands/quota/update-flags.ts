@@ -138,8 +138,11 @@ export function flagOf({ setting, from, to }: SettingChange, target: QuotaSpec):
   if (to === null) return removalFlag(plan ?? null, kind, from!)
   // An update that names no burst would keep the custom one.
   const limit = from?.includes(':') && !to.includes(':') ? `${to}:${Number.parseInt(to, 10)}` : to
-  return plan === undefined ? [kind, limit] : [kind === 'rate' ? 'plan' : 'plan-allowance', `${plan}=${limit}`]
+  return limitFlag(plan ?? null, kind, limit)
 }
+
+export const limitFlag = (plan: string | null, kind: string, limit: string): FlagValue =>
+  plan === null ? [kind, limit] : [kind === 'rate' ? 'plan' : 'plan-allowance', `${plan}=${limit}`]
 
 /** The flag that removes `limit`, such as the rate `60/m:10`. */
 export function removalFlag(plan: string | null, kind: string, limit: string): FlagValue {
