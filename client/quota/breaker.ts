@@ -16,6 +16,7 @@ import type { ConnectionManager } from '../transport/connection-manager.js'
 import { NO_CONTEXT } from '../util/context.js'
 import { TakeCall } from './take-call.js'
 import type { Admission } from './types.js'
+import { UncheckedLog } from './unchecked-log.js'
 
 /** A member without a leader reports that after 1.5 s, and only then does the client try another. */
 const PROBE_TIMEOUT_MS = 2_000
@@ -24,7 +25,6 @@ const PROBE_PAUSE_MS = 100
 const PROBE_KEY = '(probe)'
 /** After this long without a request, the probes stop and the breaker closes. */
 const IDLE_MS = 600_000
-const WARN_EVERY_MS = 60_000
 const QUOTAS_MAX = 10_000
 
 export const isOutage = (code: ErrorCode): boolean => code === 'UNREACHABLE' || OUTAGE.has(code)
@@ -44,6 +44,7 @@ class ProbeCall extends TakeCall {
 }
 
 export class Breaker {
+  readonly unchecked: UncheckedLog
   readonly #deps: Deps
   /** The quotas whose last reply showed that they fail open. */
   readonly #failingOpen = new Set<string>()
@@ -51,10 +52,10 @@ export class Breaker {
   #silence: { readonly sinceMs: number; readonly quota: string } | null = null
   #isProbing = false
   #usedMs = 0
-  #warnedMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: Deps) {
     this.#deps = deps
+    this.unchecked = new UncheckedLog(deps)
   }
 
   /** The error behind a timeout, if that is not an outage. A refused or overloaded client backs off in silence. */
@@ -103,20 +104,13 @@ export class Breaker {
     return this.#silence !== null
   }
 
-  /** Returns whether the breaker is open for a request with this timeout, and warns if so. */
-  tryBypass(quota: string, timeoutMs: number): boolean {
-    const { clocks, wheel, warn } = this.#deps
+  /** Returns whether the breaker is open for a request with this timeout, and keeps the probes running. */
+  tryBypass(timeoutMs: number): boolean {
+    const { clocks, wheel } = this.#deps
     if (this.hiddenError !== null) this.#close()
     wheel.checkStall()
     this.#usedMs = clocks.monotonicMs()
-    if (this.#silence === null || wheel.stalls.runningMs(this.#silence.sinceMs) < timeoutMs) return false
-    if (this.#usedMs - this.#warnedMs >= WARN_EVERY_MS) {
-      this.#warnedMs = this.#usedMs
-      warn(
-        `the rate limit ${quota} got no decision for ${timeoutMs} ms; requests pass unchecked until the cluster replies`,
-      )
-    }
-    return true
+    return this.#silence !== null && wheel.stalls.runningMs(this.#silence.sinceMs) >= timeoutMs
   }
 
   #close(): void {

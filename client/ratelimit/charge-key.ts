@@ -10,6 +10,7 @@ import {
   hiddenErrorOf,
   internalsOf,
   type Limiter,
+  logUnchecked,
   warnIfOverruled,
   withoutDecision,
 } from './charge.js'
@@ -31,7 +32,8 @@ export function chargeKey(
   const timeout = timeoutMsOf(options)
   const breaker = (limiter as { [BREAKER]?(): Breaker })[BREAKER]?.()
   if (breaker?.isSilent && !limiter.closed && passesInOutage(breaker, name, options)) {
-    if (breaker.tryBypass(name, timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS))) return PASSES
+    if (breaker.tryBypass(timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS)))
+      return logUnchecked(breaker, name, PASSES)
   }
   // Behind another take of its key, a request may wait for tokens without any reply of its own.
   const isBehind = breaker && wait !== undefined && internalsOf(limiter.quota(name))?.keys.has(key)
@@ -58,8 +60,9 @@ export function chargeKey(
     ({ admission, usedPlan }) => {
       if (admission.admitted && admission.how === 'unavailable') {
         unanswered()
+        breaker?.unchecked.passed(name)
         warnIfOverruled(name, options)
-      }
+      } else if (admission.admitted) breaker?.unchecked.admitted(name)
       const verdict = (charge.plan === null ? toVerdictWithoutPlan : toVerdict)(name, cost, admission)
       return counted && admission.admitted
         ? { ...verdict, end: endOf(counted, name, key, usedPlan, admission) }
@@ -74,7 +77,7 @@ export function chargeKey(
       // A healthy cluster can miss a short wait, so only the breaker shows an outage then.
       const isTooSoon = timeout === undefined && waitMsOf(options) < DEFAULT_WAIT_MS
       const known = knownQuota(isTooSoon ? undefined : quota?.breaker, name)
-      return errorVerdict(name, cause) ?? withoutDecision(name, options, known, cause)
+      return errorVerdict(name, cause) ?? logUnchecked(breaker, name, withoutDecision(name, options, known, cause))
     },
   )
 }

@@ -1,7 +1,6 @@
 /** Charges a request to a shared quota, synchronously if this process holds enough prefetched tokens. */
 import type { Duration } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
-import { isOutage } from '../quota/breaker.js'
 import { isForbidden, type KnownQuota } from '../quota/outage-policy.js'
 import type { Taken, TryTakeResult } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
@@ -11,10 +10,10 @@ import {
   internalsOf,
   type Limiter,
   type LimiterQuota,
+  logUnchecked,
   warnIfOverruled,
   withoutDecision,
 } from './charge.js'
-import { warn } from './key-and-cost.js'
 import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
 import { errorVerdict, PASSES, undecided, type Verdict } from './verdict.js'
 
@@ -33,14 +32,13 @@ export function chargeShared(
   if (limiter.closed === true) return undecided(name, 'CLOSED')
   const quota = limiter.quota(name)
   const tried = tryTake(quota, cost)
-  if (tried?.ok === true) return tried.how === 'unavailable' ? failedOpen(name, options, quota) : PASSES
+  if (tried?.ok === true) return admitted(name, options, quota, tried)
   const { wait = DEFAULT_WAIT } = options
   const timeoutMs = timeoutMsOf(options)
   if (tried?.reason === 'unavailable' && (timeoutMs ?? wait) !== Number.POSITIVE_INFINITY) {
     const cause = outageCause(quota)
     const verdict = withoutDecision(name, options, FAILS_CLOSED, cause, tried.retryAfterMs)
-    if (verdict.passes && isOutage(cause.code)) warnUnchecked(name)
-    if (verdict.passes || timeoutMs === undefined) return verdict
+    if (verdict.passes || timeoutMs === undefined) return logUnchecked(internalsOf(quota)?.breaker, name, verdict)
   }
   const abortable = options.wait !== undefined && { signal: disconnected() }
   const take = (timeout: Duration): Promise<Taken> => quota.take(cost, { timeout, ...abortable })
@@ -53,11 +51,14 @@ export function chargeShared(
           return take(wait)
         })
   return taking.then(
-    (taken) => (taken.how === 'unavailable' ? failedOpen(name, options, quota) : PASSES),
+    (taken) => admitted(name, options, quota, taken),
     (error: unknown) => {
       if (!(error instanceof LeaseholdError)) throw error
       const cause = (error.code === 'UNREACHABLE' && hiddenErrorOf(internalsOf(quota))) || error
-      return errorVerdict(name, cause) ?? withoutDecision(name, options, FAILS_CLOSED, cause)
+      return (
+        errorVerdict(name, cause) ??
+        logUnchecked(internalsOf(quota)?.breaker, name, withoutDecision(name, options, FAILS_CLOSED, cause))
+      )
     },
   )
 }
@@ -78,6 +79,13 @@ function outageCause(quota: LimiterQuota): LeaseholdError {
   return internals?.refusal?.() ?? internals?.drawError?.() ?? NO_REPLY
 }
 
+function admitted(name: string, options: AnyOptions, quota: LimiterQuota, { how }: Pick<Taken, 'how'>): Verdict {
+  const breaker = internalsOf(quota)?.breaker
+  if (how === 'unavailable') return logUnchecked(breaker, name, failedOpen(name, options, quota))
+  breaker?.unchecked.admitted(name)
+  return PASSES
+}
+
 /** The quota's own `whenUnavailable` has admitted the request. Only `whenForbidden` can overrule that. */
 function failedOpen(name: string, options: AnyOptions, quota: LimiterQuota): Verdict {
   const { whenForbidden = 'allow' } = options
@@ -85,9 +93,5 @@ function failedOpen(name: string, options: AnyOptions, quota: LimiterQuota): Ver
   if (isForbidden(cause.code))
     return withoutDecision(name, { whenForbidden }, { kind: 'shared', failsOpen: true }, cause)
   warnIfOverruled(name, options)
-  warnUnchecked(name)
   return PASSES
 }
-
-const warnUnchecked = (name: string): void =>
-  warn('quota', `${name} is unavailable; requests pass unchecked until the cluster replies`)

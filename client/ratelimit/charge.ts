@@ -1,6 +1,6 @@
 /** What the paths for per-key and shared quotas have in common: their inputs, and the handling of a failed take. */
 import type { LeaseholdError } from '../errors.js'
-import { isOutage } from '../quota/breaker.js'
+import { type Breaker, isOutage } from '../quota/breaker.js'
 import { INTERNALS, type QuotaInternals } from '../quota/internals.js'
 import { isForbidden, type KnownQuota, responseTo } from '../quota/outage-policy.js'
 import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
@@ -33,6 +33,12 @@ export const hiddenErrorOf = (quota: QuotaInternals | undefined): LeaseholdError
 export function warnIfOverruled(name: string, { whenUnavailable }: AnyOptions): void {
   if (whenUnavailable === 'deny')
     warn('whenUnavailable', `is 'deny', but the quota ${name} has admitted a request by failing open; change the quota`)
+}
+
+/** Returns the verdict on a request without a decision, and records it if it passes. */
+export function logUnchecked(breaker: Breaker | undefined, name: string, verdict: Verdict): Verdict {
+  if (verdict.passes) breaker?.unchecked.passed(name)
+  return verdict
 }
 
 /** Applies the outage policy. Only an outage is reported as NO_QUORUM. */

@@ -55,6 +55,7 @@ export class MemoryCluster<Network extends PeerNetwork = VirtualNetwork, Member 
   readonly fatals: Error[] = []
   /** The settings of the members' services, or null if they run none. */
   serving: ServicesSettings | null
+  readonly clientWarnings: string[] = []
   readonly #clients: Client[] = []
 
   constructor(
@@ -126,6 +127,7 @@ export class MemoryCluster<Network extends PeerNetwork = VirtualNetwork, Member 
           const acceptor = () => member.front && { machine: member.clock, accept: member.front.accept }
           return member.clients.dialler(machine, acceptor)(url, events)
         },
+        warn: (detail) => this.clientWarnings.push(detail),
         randomBytes: (count) => this.random.bytes(count),
       },
     )

@@ -198,7 +198,7 @@ t.test('the breaker is open only for middleware that fails open, after its own t
   t.match(await get({ whenUnavailable: 'deny' }), { status: 503, tookMs: 250 })
   t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 2_000 })
   t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 0 })
-  t.match(world.warnings, [/^the rate limit api got no decision for 250 ms; requests pass unchecked/])
+  t.match(world.warnings, [/^the rate limit api got no decision; requests pass unchecked/])
   await world.time.advance(610_000)
   const { dials } = world
   await world.time.advance(10_000)
@@ -285,6 +285,31 @@ t.test('closing the client completes the refunds of requests that do not count',
   const requests = [1, 2, 3].map(() => send(cluster.time, client, { key, count: [401], wait: '2s' }))
   await cluster.until(Promise.all(requests).then(() => client.close()))
   t.equal((await cluster.until(cluster.client().check('api', 'acme'))).remaining, 5)
+})
+
+t.test('each outage and recovery is logged with its count, and outages in quick succession are merged', async (t) => {
+  for (const options of [{ key }, {}]) {
+    const { cluster, get } = await real(t, 1, { ...RATE, perKey: 'key' in options })
+    await get(options)
+    await cluster.advance(30_000)
+    for (const outages of 'key' in options ? [1, 2] : [1, 1]) {
+      for (let n = 0; n < outages; n++) {
+        pause(cluster, cluster.leader, 1_500)
+        // The cost exceeds what a shared quota has prefetched.
+        for (const _ of [1, 2, 3])
+          await get({ ...options, cost: 'key' in options ? 1 : 1_000, whenUnavailable: 'allow' })
+        await cluster.advance(2_000)
+        await get(options)
+      }
+      await cluster.advance(5_000)
+      await get(options)
+      await cluster.advance(30_000)
+      const lines = cluster.clientWarnings
+        .splice(0)
+        .map((line) => /pass unchecked|unchecked requests: \d+/.exec(line)?.[0])
+      t.same(lines, ['pass unchecked', `unchecked requests: ${3 * outages}`])
+    }
+  }
 })
 
 t.test('a stall of this process does not open it', async (t) => {
