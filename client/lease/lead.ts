@@ -8,11 +8,13 @@ import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { abortedError, checked, LeaseholdError, LeaseLostError } from '../errors.js'
 import { type SleepDeps, sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions, LeadDecision } from '../types.js'
+import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
-import { DISPOSE_MS, Lease } from './lease.js'
+import { DISPOSE_MS, Lease, releaseAndFindLoss } from './lease.js'
 import { unlessAborted } from './renewals.js'
 import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
+import { ErrorReporter, isCausedByAbort, wasGivenUp } from './work-errors.js'
 
 /**
  * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost,
@@ -39,7 +41,7 @@ export interface LeadOptions extends AcquireOptions {
    */
   readonly renewFor?: Duration | undefined
   /**
-   * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. If it throws,
+   * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. If it throws or rejects,
    * `lead()` rejects with that error.
    * @defaultValue emits a process warning
    */
@@ -50,7 +52,7 @@ export interface LeadOptions extends AcquireOptions {
 interface Outcome {
   readonly stop: boolean
   readonly failed: boolean
-  /** An error that has not been reported yet, or null. */
+  /** The error to report, or null. */
   readonly error: unknown
 }
 
@@ -63,14 +65,21 @@ export class LeaderLoop {
   readonly #deps: LeadDeps
   readonly #name: string
   readonly #acquire: () => Promise<Lease>
-  readonly #signal: AbortSignal | undefined
+  readonly #callerSignal: AbortSignal | undefined
+  /** Aborts with the caller's signal, or when `onError` fails. */
+  readonly #stop = new AbortController()
+  readonly #signal = this.#stop.signal
   readonly #minMs: number | null
   readonly #renewForMs: number | null
-  readonly #onError: (error: unknown) => void
+  readonly #errors: ErrorReporter<[error: unknown]>
+  readonly #hasOnError: boolean
   readonly #work: Work
   /** Failed campaigns since the work last returned normally. */
   #failures = 0
   #warnedOfDecision = false
+  #failure: { readonly error: unknown } | null = null
+  /** The fencing token of the last loss that was reported. */
+  #reportedToken = 0
 
   constructor(
     deps: LeadDeps,
@@ -81,21 +90,44 @@ export class LeaderLoop {
   ) {
     this.#deps = deps
     this.#name = name
-    this.#acquire = () => acquire({ ...options, wait: options.wait ?? Number.POSITIVE_INFINITY })
-    this.#signal = options.signal
+    this.#acquire = () => acquire({ ...options, signal: this.#signal, wait: options.wait ?? Number.POSITIVE_INFINITY })
+    this.#callerSignal = options.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
     this.#renewForMs = parseRenewFor(renewFor)
-    this.#onError = onError ?? ((error) => deps.warn(`leading ${name}: ${formatError(error)}`))
+    const warn = (error: unknown): void => deps.warn(`leading ${name}: ${formatError(error)}`)
+    this.#errors = new ErrorReporter(onError ?? warn, (thrown) => this.#fail(thrown))
+    this.#hasOnError = onError !== undefined
     this.#work = work
   }
 
   /** Resolves when the work returns 'stop'. Rejects with ABORTED, or with an error that is not retryable. */
   async run(): Promise<void> {
+    const caller = this.#callerSignal
+    const stop = (): void => this.#stop.abort(caller!.reason)
+    if (caller?.aborted) stop()
+    const unsubscribe = onAbort(caller, stop)
+    await this.#runCampaigns().catch((error: unknown) => this.#fail(error))
+    unsubscribe()
+    this.#errors.loopEnded(this.#deps.warn)
+    if (this.#failure !== null) throw this.#failure.error
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error }
+    this.#stop.abort()
+  }
+
+  #report(error: unknown): void {
+    if (error === null) return
+    if (error instanceof LeaseLostError) this.#reportedToken = error.token
+    this.#errors.report(error)
+  }
+
+  async #runCampaigns(): Promise<void> {
     const { clocks, session } = this.#deps
     for (let round = 1; ; round++) {
       const fromMs = clocks.monotonicMs()
-      const { stop, failed, error } = await this.#campaign()
-      if (error !== null) this.#onError(error)
+      const { stop, failed } = await this.#campaign()
       if (stop) return
       const roll = jitter(session.seed, round, this.#failures)
       const delayMs = failed
@@ -112,7 +144,9 @@ export class LeaderLoop {
     try {
       lease = await this.#acquire()
     } catch (error) {
-      return recover(error, false)
+      const outcome = recover(error, false)
+      this.#report(outcome.error)
+      return outcome
     }
     let outcome: Outcome | undefined
     try {
@@ -120,8 +154,11 @@ export class LeaderLoop {
       return outcome
     } finally {
       // On 'stop', finish() has already waited for the release.
-      if (outcome?.stop !== true) await this.#afterDrains(lease, () => lease[Symbol.asyncDispose]())
+      const loss = outcome?.stop ? null : await this.#afterDrains(lease, () => releaseAndFindLoss(lease))
       if (outcome?.stop === false) await this.#afterHandover(lease)
+      if (outcome !== undefined) this.#report(outcome.error)
+      const isLogged = !this.#hasOnError && Lease.grantOf(lease).ending.warnedAfterClose
+      if (this.#reportedToken !== lease.token && !isLogged) this.#report(loss)
     }
   }
 
@@ -149,13 +186,17 @@ export class LeaderLoop {
         return recover(error, true)
       }
       // No round may start once a handover or a shutdown has begun, which may have happened during that wait.
-      if (lease.lost !== null || this.#signal?.aborted || this.#deps.activeWork.isDraining(lease.token)) continue
+      if (lease.lost !== null || this.#signal.aborted || this.#deps.activeWork.isDraining(lease.token)) continue
       let decision: unknown
+      let roundSignal = this.#signal
       try {
         const options = { signal: this.#signal, renewForMs: this.#renewForMs, main: this.#work }
-        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#runRound(lease, signal))
+        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => {
+          roundSignal = signal
+          return this.#runRound(lease, signal)
+        })
       } catch (error) {
-        return this.#workFailed(lease, error)
+        return this.#workFailed(lease, error, roundSignal)
       }
       this.#failures = 0
       if (decision === 'stop') return await this.#afterDrains(lease, () => stepDown(lease))
@@ -174,17 +215,17 @@ export class LeaderLoop {
     return decision
   }
 
-  /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */
-  #workFailed(lease: Lease, error: unknown): Outcome {
-    const interrupted = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
+  /** Work that stops because of its signal has not failed. A lost lease is reported, but needs no backoff. */
+  #workFailed(lease: Lease, error: unknown, signal: AbortSignal): Outcome {
+    const interrupted = isCausedByAbort(error, signal)
     const handedOver = error instanceof LeaseholdError && this.#isFromHandover(lease, error)
-    if (this.#signal?.aborted) {
-      if (!interrupted && !handedOver && error !== this.#signal.reason) this.#onError(error)
+    if (this.#signal.aborted) {
+      if (!interrupted && !handedOver) this.#report(error)
       throw abortedError(this.#signal, 'no')
     }
     if (handedOver) return LOST
     if (error instanceof LeaseLostError && error.token === lease.token) return recover(error, true)
-    if (interrupted && lease.lost !== null) return recover(lease.lostSignal().reason, true)
+    if (interrupted && (lease.lost !== null || wasGivenUp(signal.reason))) return LOST
     return { stop: false, failed: true, error }
   }
 
@@ -224,10 +265,6 @@ function recover(error: unknown, held: boolean): Outcome {
   if (error.retryable) return { stop: false, failed: true, error }
   throw error
 }
-
-/** The work may transfer or release the lease itself and still want to lead again. That is not an error. */
-const wasGivenUp = (error: LeaseholdError) =>
-  error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
 
 const formatError = (error: unknown): string =>
   error instanceof Error ? (error.stack ?? error.message) : String(error)

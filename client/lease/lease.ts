@@ -3,10 +3,10 @@
  * and it ends locally before any request that ends it is sent.
  */
 
-import { checkName, type Duration, durationMs, ERRORS, LEASE_OPS, type LossReason } from '@leasehold/protocol/core'
+import { checkName, type Duration, durationMs, type LossReason } from '@leasehold/protocol/core'
 import { abortedError, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import { parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
-import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
+import type { RequestOptions } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
@@ -22,9 +22,12 @@ import type { GrantTable } from './grant-table.js'
 import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
+import { type Refusal, Transfer } from './transfer.js'
 import { checkWork, detectLoss, runWork, throwIfLost, type WorkDeps, warnIfExpired, watchKept } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
+
+const NOT_KEPT = 'another attempt may have transferred the lease, so it cannot be used any more: release it'
 
 const DONE: Promise<void> = Promise.resolve()
 /** `ensure()` gives up if this many renewals still leave less than `min`. */
@@ -62,6 +65,7 @@ export class NotTransferredError extends LeaseholdError {
   override readonly name = 'NotTransferredError'
   /**
    * The lease, which the caller still holds. It is a new object, because the original ended when the transfer began.
+   * If another attempt to transfer it succeeded or got no reply, this lease has ended too, and should be released.
    */
   readonly kept: Lease
 
@@ -95,8 +99,7 @@ export class Lease implements AsyncDisposable {
   readonly #fullMs: number
   /** The holder has released or transferred the lease. */
   #givenUp = false
-  /** The grant as it was before a transfer whose outcome is unknown, so that the transfer can be repeated. */
-  #beforeTransfer: Grant | null = null
+  #transferring: Transfer<Lease> | null = null
   #handover: Promise<boolean> | null = null
   /** The validity at which `ensure()` last found the event loop running. It checks once per millisecond. */
   #checkedAtMs = 0
@@ -337,7 +340,7 @@ export class Lease implements AsyncDisposable {
    * called. If there is no reply, repeat the transfer or release the lease.
    *
    * @throws {@link NotTransferredError} `NO_SUCH_WAITER` if no such acquire is waiting. Its `kept` is the lease, still
-   * held.
+   * held unless another attempt may have transferred it. Concurrent transfers throw this once all have ended.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease had already ended.
    * @example
    * ```ts
@@ -347,54 +350,43 @@ export class Lease implements AsyncDisposable {
   async transfer(to: string, options: WaitOptions = {}): Promise<void> {
     const recipient = checked(() => checkName(to, 'to'))
     const callOptions = this.#parseOptions('transfer', options)
-    if (this.#beforeTransfer === null) this.assert()
+    if (!this.#transferring?.isOpen) this.assert()
     await this.#transfer(recipient, callOptions)
   }
 
   #transfer(to: string, options: RequestOptions): Promise<void> {
     const grant = this.#grant
     const { standIn } = grant.ending
-    const kept = this.#beforeTransfer ?? (standIn ?? grant).clone()
-    this.#beforeTransfer = kept
+    if (this.#transferring === null) {
+      const kept = (standIn ?? grant).clone()
+      this.#transferring = new Transfer(this.#deps, grant, () => this.#keep(kept))
+    }
+    const transfer = this.#transferring
     this.#givenUp = true
     let start = (): void => {}
     // Recorded first, because a listener of the loss may release the lease or close the client.
-    const request = new Promise<void>((resolve) => {
-      start = () => resolve(this.#sendTransfer(to, kept, options))
+    const request = new Promise<Refusal<Lease> | null>((resolve) => {
+      start = () => resolve(transfer.send(to, options))
     })
     grant.ending.transfer = this.#deps.grants.track('transfer', request)
     grant.lose('transferred')
     standIn?.lose('transferred')
     start()
-    return request
+    return request.then((refusal) => {
+      if (refusal === null) return
+      const { detail, kept } = refusal
+      throw new NotTransferredError(kept === null ? `${detail}; ${NOT_KEPT}` : detail, kept ?? this)
+    })
   }
 
-  #sendTransfer(to: string, kept: Grant, options: RequestOptions): Promise<void> {
-    const grant = this.#grant
-    const { name, token } = this
-    return sendRequest(this.#deps, options, {
-      operation: LEASE_OPS.transfer,
-      args: { name, token, to },
-      ok: () => {
-        this.#beforeTransfer = null
-        grant.endedOnCluster = true
-      },
-      error: (code, fields) => {
-        this.#beforeTransfer = null
-        if (code === ERRORS.NO_SUCH_WAITER.wire) {
-          grant.ending.kept = kept
-          const lease = createLease(this.#deps, kept)
-          // A release that began during the transfer is about to end the grant.
-          if (grant.ending.released) kept.lose('released')
-          else watchKept(this.#deps, kept)
-          throw new NotTransferredError(outcomeError(code, fields).message, lease)
-        }
-        if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true
-        const error = grantError(name, code, fields)
-        if (error instanceof LeaseLostError && error.reason === 'revoked') grant.markFoundRevoked()
-        throw error
-      },
-    })
+  #keep(kept: Grant): Lease {
+    const { ending } = kept
+    ending.kept = kept
+    const lease = createLease(this.#deps, kept)
+    // A release that began during the transfer is about to end the grant.
+    if (ending.released) kept.lose('released')
+    else watchKept(this.#deps, kept)
+    return lease
   }
 
   /**
@@ -463,8 +455,8 @@ export class Lease implements AsyncDisposable {
       if (!skipRelease) await this.#release(callOptions)
       return
     }
-    const stillHeld = beforeClose && grant.releasedByClose && grant.release === null
-    if (this.#beforeTransfer === null && !stillHeld) this.assert()
+    const stillHeld = beforeClose && grant.releasedByClose && grant.release === null && this.#transferring === null
+    if (!this.#transferring?.isOpen && !stillHeld) this.assert()
     await this.#transfer(to, callOptions)
   }
 
@@ -558,6 +550,15 @@ export class Lease implements AsyncDisposable {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     return parseCallOptions(this.#deps, method, options)
   }
+}
+
+/** Releases a lease whose work has ended. Returns the error if it was lost before that, and never throws. */
+export async function releaseAndFindLoss(lease: Lease): Promise<LeaseLostError | null> {
+  const grant = Lease.grantOf(lease)
+  const loss = detectLoss(grant)
+  await lease[Symbol.asyncDispose]()
+  // The reply may be the first news of a revocation.
+  return loss ?? (wasLost(grant) ? grant.lost : null)
 }
 
 /** Validates the arguments of `run()`, and returns `renewFor` in milliseconds or null. */

@@ -7,6 +7,7 @@ import type { ActiveWork, Task } from './active-work.js'
 import { lossAfterClose, warnIfExpiredAfterClose } from './after-close.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
 import { type Grant, wasLost } from './grant.js'
+import { isAbortError, wasGivenUp } from './work-errors.js'
 
 const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
 
@@ -65,8 +66,11 @@ export async function runWork<T>(
   try {
     return await frame()
   } catch (error) {
-    // Node's timers and streams wrap a signal's reason in an AbortError.
-    throw error instanceof Error && error.name === 'AbortError' && losses.includes(error.cause) ? error.cause : error
+    // Any other error is the application's own, even if the signal caused it.
+    const reason = isAbortError(error) ? error.cause : error
+    if (!losses.includes(reason)) throw error
+    // A signal has only its first reason, and a handover must not hide a later loss.
+    throw (wasGivenUp(reason) && grants.map(detectLoss).find(Boolean)) || reason
   } finally {
     // Work that blocked the event loop ends before the timer of an expiry can fire.
     for (const grant of grants) {

@@ -6,12 +6,13 @@
  */
 
 import { describe } from '@leasehold/protocol/core'
-import { invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
+import { invalidArgument, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { BoundedRenewal, renewUntilStopped } from '../lease/bounded-renewal.js'
 import type { Grant } from '../lease/grant.js'
-import { Lease } from '../lease/lease.js'
+import { Lease, releaseAndFindLoss } from '../lease/lease.js'
 import { afterDrains, runWork } from '../lease/with-lease.js'
+import { isCausedByAbort, wasGivenUp } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
@@ -48,6 +49,7 @@ export class Tenure<State> {
   #prepared: { readonly state: State; readonly atMs: number } | null = null
   /** Consecutive calls that threw. */
   #failures = 0
+  #hasReportedLoss = false
 
   constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease) {
     this.lease = lease
@@ -93,17 +95,27 @@ export class Tenure<State> {
     await runWork(this.#deps, grants, { renewForMs: null, main: this.#args.work }, async (lost) => {
       if (lost.aborted) this.#interrupt(lost.reason)
       onAbort(lost, () => this.#interrupt(lost.reason))
+      // After a handover has aborted that signal, the lease can still be lost.
+      this.#grant.addLossListener(() => this.#reportIfNew(this.#grant.lost))
       await this.#runRounds()
       await this.#cleanUp()
     })
     // After a local expiry too: the cluster may still have the grant.
-    await afterDrains(this.#deps, grants, 0, () => this.lease[Symbol.asyncDispose]())
+    const loss = await afterDrains(this.#deps, grants, 0, () => releaseAndFindLoss(this.lease))
     this.#betweenCalls?.stop()
+    this.#reportIfNew(loss)
+  }
+
+  #reportIfNew(loss: LeaseLostError | null): void {
+    if (loss === null || wasGivenUp(loss) || this.#hasReportedLoss) return
+    this.#hasReportedLoss = true
+    this.#owner.report(loss, this.partition)
   }
 
   #interrupt(loss: LeaseLostError): void {
     this.#ending.abort(loss)
-    if (loss.reason === 'released' || loss.reason === 'transferred') return
+    if (wasGivenUp(loss)) return
+    this.#hasReportedLoss = true
     const { name, token } = this.lease
     const timedOut = this.inCall && (loss.reason === 'expired' || this.#grant.stallHint !== null)
     if (timedOut) this.#owner.timedOut()
@@ -127,7 +139,7 @@ export class Tenure<State> {
         if (!this.kept || this.lease.remainingMs() < minMs) continue
         if (!this.#owner.isSuspended(this.partition) && (await this.#step()) === 'again') pauseMs = 0
       } catch (error) {
-        if (!this.#isInterruption(error)) this.#owner.report(error, this.partition)
+        if (!isCausedByAbort(error, signal)) this.#owner.report(error, this.partition)
         pauseMs = backoffMs(this.#deps.session.seed, token | 0, ++this.#failures, BACKOFF_MAX_MS, BACKOFF_BASE_MS)
       }
       await sleep(this.#deps, pauseMs, signal).catch(() => {})
@@ -189,14 +201,5 @@ export class Tenure<State> {
       renewal?.stop()
       this.#betweenCalls = renewUntilStopped(this.#deps, this.#grant)
     }
-  }
-
-  /** Work that throws because its tenure is ending has not failed. */
-  #isInterruption(error: unknown): boolean {
-    const { aborted, reason } = this.#ending.signal
-    if (!aborted || typeof error !== 'object' || error === null) return false
-    if (error instanceof LeaseLostError) return error.token === this.lease.token
-    if (error instanceof LeaseholdError) return error.code === 'ABORTED' || error.code === 'CLOSED'
-    return (error as Error).name === 'AbortError' || (error as Error).cause === reason
   }
 }

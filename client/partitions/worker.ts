@@ -6,6 +6,7 @@
 import { closedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { DISPOSE_MS, type Lease } from '../lease/lease.js'
+import { ErrorReporter } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
@@ -49,13 +50,19 @@ export class PartitionWorker<State> implements TenureOwner {
   #problem: string | null = null
   readonly #stopping = new AbortController()
   #failure: { readonly error: unknown } | null = null
-  /** The caller's context, for `onError` and for the listeners of the work's signals. */
+  readonly #errors: ErrorReporter<[error: unknown, partition: number | null]>
+  /** The caller's context, for the listeners of the work's signals. */
   readonly #context = currentContext()
 
   constructor(deps: AcquireDeps, args: PartitionArgs<State>) {
     this.#deps = deps
     this.#args = args
     this.#group = new Group(deps, args, this.#stopping.signal)
+    const warn = (error: unknown, partition: number | null): void => {
+      const detail = error instanceof LeaseholdError ? error.message : ((error as Error)?.stack ?? String(error))
+      deps.warn(`${partition === null ? 'partitions' : `partition ${partition}`} of ${args.name}: ${detail}`)
+    }
+    this.#errors = new ErrorReporter(args.onError ?? warn, (thrown) => this.#fail(thrown))
   }
 
   async run(): Promise<void> {
@@ -77,6 +84,7 @@ export class PartitionWorker<State> implements TenureOwner {
     }
     await Promise.all([this.#group.leave(), this.#waitForTenures()])
     for (const remove of listeners) remove()
+    this.#errors.loopEnded(this.#deps.warn)
     if (this.#failure !== null) throw this.#failure.error
   }
 
@@ -102,18 +110,7 @@ export class PartitionWorker<State> implements TenureOwner {
   }
 
   report(error: unknown, partition: number | null): void {
-    const { name, onError } = this.#args
-    try {
-      if (onError === undefined) {
-        const detail = error instanceof LeaseholdError ? error.message : ((error as Error)?.stack ?? String(error))
-        this.#deps.warn(`${partition === null ? 'partitions' : `partition ${partition}`} of ${name}: ${detail}`)
-        return
-      }
-      const result: unknown = this.#context.runInAsyncScope(() => onError(error, partition))
-      Promise.resolve(result).catch((thrown: unknown) => this.#fail(thrown))
-    } catch (thrown) {
-      this.#fail(thrown)
-    }
+    this.#errors.report(error, partition)
   }
 
   get #nowMs(): number {

@@ -17,11 +17,11 @@ import {
 } from '@leasehold/protocol'
 import { checked, closedError, invalidArgument, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
 import { DISPOSE_MS } from '../lease/lease.js'
+import { ErrorReporter, isCausedByAbort } from '../lease/work-errors.js'
 import { grantError, ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
-import { currentContext } from '../util/context.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import { runAttempt } from './router.js'
 import type { JoinOptions } from './types.js'
@@ -97,7 +97,7 @@ export interface ServeOptions extends JoinOptions {
   readonly healthTimeout?: Duration | undefined
   /**
    * Receives the errors that `serve()` continues after: a lost membership, a failed join, leave or health check, and a
-   * drain that timed out. If it throws, that counts as a failure of the work.
+   * drain that timed out. If it throws or rejects, that counts as a failure of the work.
    * @defaultValue emits a process warning
    */
   readonly onError?: ((error: unknown) => void) | undefined
@@ -128,6 +128,7 @@ export class WorkerLoop {
   readonly #target: ServeTarget
   readonly #work: ServeWork
   readonly #options: ReturnType<typeof checkServe>
+  readonly #errors: ErrorReporter<[error: unknown]>
   /** The latest membership, possibly lost. Null before the first join. */
   #worker: PoolWorker | null = null
   /** The join in flight. It never rejects. */
@@ -142,8 +143,6 @@ export class WorkerLoop {
   #token = 0
   /** The result of the last health check. Null before the first. */
   #healthy: boolean | null = null
-  /** The caller's context, for `onError`. */
-  readonly #context = currentContext()
   #ending: Ending | null = null
   /** Aborts once `#ending` is set. */
   readonly #ended = new AbortController()
@@ -155,6 +154,9 @@ export class WorkerLoop {
     this.#target = target
     this.#work = work
     this.#options = checkServe(work, options)
+    const { deps, pool, id } = target
+    const warn = (error: unknown): void => deps().warn(`serving as ${id} in ${pool}: ${(error as Error).message}`)
+    this.#errors = new ErrorReporter(this.#options.onError ?? warn, (thrown) => this.#crash(thrown))
   }
 
   async run(): Promise<void> {
@@ -174,6 +176,7 @@ export class WorkerLoop {
     const crashed = this.#ending!.kind === 'crashed'
     if (crashed) await this.#reportCrash()
     if (!crashed || this.#options.drain !== undefined) await this.#shutDown(rounds)
+    this.#errors.loopEnded((detail) => this.#target.deps().warn(detail))
     if (this.#ending!.kind !== 'stopped') throw this.#ending!.error
   }
 
@@ -243,7 +246,7 @@ export class WorkerLoop {
     const isNews = this.#healthy !== false
     this.#healthy = false
     const detail = cause instanceof Error ? cause.message : describe(cause)
-    if (isNews) this.#report(new Error(`the health check failed: ${detail}; down until it passes`, { cause }))
+    if (isNews) this.#errors.report(new Error(`the health check failed: ${detail}; down until it passes`, { cause }))
     if (this.#ending === null && this.#joining === null && this.#worker?.remainingMs())
       void this.#startJoin(() => this.#markDown(this.#worker!))
   }
@@ -304,7 +307,7 @@ export class WorkerLoop {
     onAbort(lost, () => {
       if (this.#ending !== null) return
       if (!RECOVERABLE.has(worker.lost!)) this.#end({ kind: 'excluded', error: lost.reason })
-      else if (this.#healthy) this.#report(lost.reason)
+      else if (this.#healthy) this.#errors.report(lost.reason)
     })
   }
 
@@ -327,7 +330,7 @@ export class WorkerLoop {
     if (loss.reason === 'superseded' && this.#mayHaveJoined) return
     if (loss.reason !== 'unknown') throw loss
     const detail = `worker ${id} of ${pool} was replaced or removed while it was down, and joins as a new worker; to keep it out, stop its process or cordon it`
-    this.#report(new LeaseLostError(id, token, 'unknown', 'yes', detail))
+    this.#errors.report(new LeaseLostError(id, token, 'unknown', 'yes', detail))
   }
 
   #joinFailed(error: unknown): void {
@@ -340,7 +343,7 @@ export class WorkerLoop {
     const limitMs = this.#worker !== null || this.#mayHaveJoined ? Math.max(waitMs, expiryMs) : waitMs
     const retry = held ? nowMs < this.#heldSinceMs! + limitMs : isTransient(error)
     if (!retry) this.#end({ kind: 'excluded', error })
-    else if (!held) this.#report(error)
+    else if (!held) this.#errors.report(error)
     this.#joinNotBeforeMs = nowMs + backoffMs(session.seed, 0, ++this.#joinFailures, BACKOFF_MAX_MS, BACKOFF_BASE_MS)
   }
 
@@ -351,14 +354,16 @@ export class WorkerLoop {
     if (this.#worker !== null) {
       // A worker that is already down may be stuck on a tenant's request, so it must still get its tombstone.
       if (this.#ending!.kind === 'stopped' && this.#worker.remainingMs() > 0)
-        await this.#worker.leave({ keepPlace, timeout: DISPOSE_MS }).catch((error) => this.#report(error))
+        await this.#worker.leave({ keepPlace, timeout: DISPOSE_MS }).catch((error) => this.#errors.report(error))
       await this.#pause(graceMs, undefined)
     }
     this.#stopWork.abort()
     const drained = (async () => drain?.())().catch((error: unknown) => this.#crash(error))
     await new Promise<void>((resolve) => {
       const timer = clocks.after(drainMs, () => {
-        this.#report(new Error(`work is still in flight after the drainTimeout of ${drainMs} ms; stopping without it`))
+        this.#errors.report(
+          new Error(`work is still in flight after the drainTimeout of ${drainMs} ms; stopping without it`),
+        )
         resolve()
       })
       timer.hold(true)
@@ -394,20 +399,9 @@ export class WorkerLoop {
 
   /** A failure overrides a requested stop. Work that throws because of its signal has not failed. */
   #crash(error: unknown): void {
-    if (this.#stopWork.signal.aborted && error instanceof Error && isInterruption(error)) return
+    if (isCausedByAbort(error, this.#stopWork.signal)) return
     if (this.#ending?.kind === 'stopped') this.#ending = null
     this.#end({ kind: 'crashed', error })
-  }
-
-  #report(error: unknown): void {
-    const { onError } = this.#options
-    const { deps, pool, id } = this.#target
-    try {
-      if (onError === undefined) deps().warn(`serving as ${id} in ${pool}: ${(error as Error).message}`)
-      else this.#context.runInAsyncScope(() => onError(error))
-    } catch (thrown) {
-      this.#crash(thrown)
-    }
   }
 
   /** Ends early, without an error, if the signal aborts or the client is closed. */
@@ -421,9 +415,6 @@ function isTransient(error: unknown): boolean {
   if (error instanceof LeaseLostError) return RECOVERABLE.has(error.reason)
   return error instanceof LeaseholdError && (error.retryable || error.code === 'STALE')
 }
-
-const isInterruption = (error: Error): boolean =>
-  error.name === 'AbortError' || (error instanceof LeaseholdError && error.code === 'ABORTED')
 
 function checkServe(work: unknown, options: ServeOptions) {
   if (typeof work !== 'function') throw invalidArgument('work must be a function, the second argument after id')

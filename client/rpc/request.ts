@@ -49,7 +49,7 @@ export interface RequestSpec<D extends Requested, T, E = never> {
   /** Returns the result of a successful reply. `mark` precedes the answered attempt. */
   ok(reply: ReplyOf<D['reply']>, mark: Mark): T
   /** Returns the result of a definitive error, or throws. By default it throws `outcomeError`. */
-  readonly error?: (code: number, fields: readonly unknown[]) => E
+  readonly error?: (code: number, fields: readonly unknown[], hasUnansweredAttempts: boolean) => E
   /** Whether the process stays alive for the reply. True by default; false for the library's background requests. */
   readonly keepAlive?: boolean
 }
@@ -89,7 +89,7 @@ class UnaryCall<D extends Requested, T, E> extends Call {
     const { operation, ok, error } = this.#request
     try {
       if (code === OK) this.#resolve(ok(operation.reply.decode(fields) as ReplyOf<D['reply']>, mark))
-      else if (error !== undefined) this.#resolve(error(code, fields))
+      else if (error !== undefined) this.#resolve(error(code, fields, this.unresolved > 1))
       else this.#reject(outcomeError(code, fields))
     } catch (thrown) {
       this.#reject(thrown)

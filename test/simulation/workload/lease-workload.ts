@@ -115,8 +115,10 @@ async function passOn(process: ApplicationProcess, method: string, start: () => 
     start().catch(async (error: unknown) => {
       if (!(error instanceof NotTransferredError)) throw error
       process.leases.observeEnds()
-      process.sim.mutualExclusion.recordKept(error.kept.token)
-      process.leases.add(error.kept)
+      if (error.kept.lost === null) {
+        process.sim.mutualExclusion.recordKept(error.kept.token)
+        process.leases.add(error.kept)
+      }
       await process.sleep(process.rng.int(STEP_MS_MAX / 4))
       await error.kept.release()
     }),

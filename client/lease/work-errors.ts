@@ -1,0 +1,57 @@
+/** Which errors of the application's work are only its shutdown, and how the other ones reach `onError`. */
+
+import { LeaseholdError, LeaseLostError } from '../errors.js'
+import { currentContext } from '../util/context.js'
+
+/** Also ends the search if causes form a cycle. */
+const CAUSES_MAX = 8
+
+/** Whether the lease ended by its holder's own release, transfer or handover, which is no loss. */
+export const wasGivenUp = (error: unknown): boolean =>
+  error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
+
+/** Node's timers and streams wrap a signal's reason in such an error. */
+export const isAbortError = (error: unknown): error is Error => (error as Error | null)?.name === 'AbortError'
+
+/**
+ * Whether work threw `error` only because its signal has aborted. That includes the end of the lease that aborted the
+ * signal, so the caller must report a loss separately.
+ */
+export function isCausedByAbort(error: unknown, { aborted, reason }: AbortSignal): boolean {
+  if (!aborted) return false
+  if (isAbortError(error) || (error instanceof LeaseholdError && ['ABORTED', 'CLOSED'].includes(error.code)))
+    return true
+  for (let cause = error, depth = 0; cause !== undefined && depth < CAUSES_MAX; depth++) {
+    if (cause === reason) return true
+    if (cause instanceof LeaseLostError) return reason instanceof LeaseLostError && cause.token === reason.token
+    cause = (cause as Error | null)?.cause
+  }
+  return false
+}
+
+/** Calls the `onError` of a loop in the async context of the loop's caller, and does not wait for it. */
+export class ErrorReporter<Args extends unknown[]> {
+  readonly #context = currentContext()
+  readonly #onError: (...args: Args) => unknown
+  #onFailure: (thrown: unknown) => void
+
+  /** `onFailure` receives what `onError` throws or rejects with, and must end the loop. */
+  constructor(onError: (...args: Args) => unknown, onFailure: (thrown: unknown) => void) {
+    this.#onError = onError
+    this.#onFailure = onFailure
+  }
+
+  report(...args: Args): void {
+    try {
+      const result = this.#context.runInAsyncScope(() => this.#onError.call(undefined, ...args))
+      Promise.resolve(result).catch((thrown: unknown) => this.#onFailure(thrown))
+    } catch (thrown) {
+      this.#onFailure(thrown)
+    }
+  }
+
+  /** Call it when the loop has ended. A later failure of `onError` can only be logged. */
+  loopEnded(warn: (detail: string) => void): void {
+    this.#onFailure = (thrown) => warn(`onError failed after its loop had ended: ${String(thrown)}`)
+  }
+}
