@@ -1,6 +1,7 @@
 /** Internals for Leasehold's own tests and simulations. They are not public API, and may change in any version. */
 
 export { Grant } from './lease/grant.js'
+export * as grantState from './lease/grant-state.js'
 export { PoolMapState, STALE_MS } from './pool/map-state.js'
 export { ShardCache, ShardTable } from './pool/shard-table.js'
 export { responseTo } from './quota/outage-policy.js'

@@ -8,9 +8,11 @@ import { abortedError, checked, closedError } from './errors.js'
 import { acquire, acquireOnce, checkAcquire, nullIfHeld, splitOptions } from './lease/acquire.js'
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
+import { isDraining } from './lease/grant-state.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
-import { DISPOSE_MS, Lease, type LeaseWork } from './lease/lease.js'
+import { Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
+import { DISPOSE_MS } from './lease/release.js'
 import { claim } from './lease/renewals.js'
 import { checkRunOnce, type RunOnceOptions, type RunOnceResult } from './lease/run-once.js'
 import { afterDrains, checkWork, runWork, type WorkOptions } from './lease/with-lease.js'
@@ -174,7 +176,7 @@ export class LeaseClient implements AsyncDisposable {
     const lease = await acquire(this.#core, acquireArgs).catch(nullIfHeld)
     if (lease === null) return { ran: false, value: undefined }
     const grant = Lease.grantOf(lease)
-    if (!grant.releasedByClose) grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
+    if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
     return { ran: true, value: await this.#runAndRelease(lease, [lease], workOptions, work) }
   }
 
@@ -187,9 +189,9 @@ export class LeaseClient implements AsyncDisposable {
     const core = this.#core
     const grants = leases.map(Lease.grantOf)
     // The client was closed just after the grant, and has already released it.
-    if (grants.some(({ releasedByClose }) => releasedByClose)) throw closedError('yes')
+    if (grants.some(({ state }) => state.handle === 'closed')) throw closedError('yes')
     const renewUntilMs = core.clocks.monotonicMs() + (renewForMs ?? 0)
-    const draining = (): boolean => grants.some(({ info }) => core.activeWork.isDraining(info.token))
+    const draining = (): boolean => grants.some(({ state }) => isDraining(state))
     const thenFree = (free: () => Promise<void>): Promise<void> =>
       draining() ? afterDrains(core, grants, renewUntilMs - core.clocks.monotonicMs(), free) : free()
     let result: T
@@ -252,7 +254,7 @@ export class LeaseClient implements AsyncDisposable {
       ttlMs: 0,
     }))
     const grant = await claim(core, new Grant(core, info, core.timeline.mark()), timeoutMs, signal)
-    return new Lease(core, grant)
+    return new Lease(core, grant.register())
   }
 
   /**

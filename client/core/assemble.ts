@@ -7,7 +7,6 @@ import { deliverPush, type Hello, type LossReason, type PushHandlers } from '@le
 import type { LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { AcquireCancellations } from '../lease/acquire-cancellation.js'
-import { ActiveWork } from '../lease/active-work.js'
 import { EventLoopTurns } from '../lease/event-loop-turns.js'
 import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
@@ -166,17 +165,11 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     keepStandby: (forMs, stepMs) => connections.keepStandby(forMs, stepMs),
     usesTls: config.endpoints.some((url) => url.startsWith('https:')),
     expiryPoller: new ExpiryPoller(clocks, timeline),
-    activeWork: new ActiveWork(),
+    revocations,
     turns: new EventLoopTurns(clocks, grants),
     closing: new AbortController(),
     warnedOptions: new Set(),
     warn,
-    onGrantWatched: (grant) => revocations.add(grant),
-    onGrantEnded(grant) {
-      if (grant.info.worker === undefined && !grant.isStandIn) stats.lease(grant, grant.lossReason!)
-      grants.remove(grant)
-      revocations.remove(grant)
-    },
   }
 }
 

@@ -3,9 +3,7 @@
  * also if its grant arrives while the client is closing.
  */
 
-import { leaveToExpire, warnIfExpiredAfterClose } from '../lease/after-close.js'
-import type { Grant } from '../lease/grant.js'
-import { releaseGrant } from '../lease/release.js'
+import { isDraining, isReleasable } from '../lease/grant-state.js'
 import { Timeout } from '../time/timer-wheel.js'
 import type { Core } from './assemble.js'
 
@@ -16,20 +14,12 @@ const CLOSE_RELEASE_MS = 2_000
 
 /** `closeFeatures` closes quotas and pools while the connection is still open. */
 export async function closeCore(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
-  const { activeWork, calls, clocks, closing, connections, grants, streams, wheel } = core
-  const releases = new Set<Promise<void>>()
-  const releaseLater = (grant: Grant): void => {
-    const released: Promise<void> = releaseAfterWork(core, grant).then(() => void releases.delete(released))
-    releases.add(released)
-  }
+  const { calls, clocks, closing, connections, grants, streams, wheel } = core
   // Failing one of these would leave behind a grant that the client could not release.
   const requests = (): Promise<void>[] => grants.requests(release ? ['transfer', 'join'] : ['transfer'])
   closing.abort()
-  if (release) {
-    grants.onAdded = releaseLater
-    for (const grant of grants.held()) releaseLater(grant)
-  }
-  const releasing = release && releases.size + requests().length > 0
+  const releasing = release && (grants.all().some(({ state }) => isReleasable(state)) || requests().length > 0)
+  if (release) grants.enter('releasing')
 
   // One timeout covers all steps.
   let late = false
@@ -51,9 +41,10 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
   const hasCalls = (): boolean => (connections.open || releasing) && calls.size > 0
   const idle = (): Promise<void> => new Promise((resolve) => (calls.onIdle = resolve))
   // Without `release`, the only drains are those of handovers, which may still complete.
-  const drains = (): Promise<void>[] => activeWork.drainingTokens().map((token) => activeWork.drainEnded(token))
+  const drains = (): Promise<void>[] =>
+    grants.all().flatMap((grant) => (isDraining(grant.state) ? [grant.drainEnded()] : []))
   while (!late) {
-    const pending = [...releases, ...drains()]
+    const pending = drains()
     if (pending.length === 0 && !hasCalls()) break
     calls.setWaiter(timeout, true)
     await Promise.race([pending.length > 0 ? Promise.all(pending) : idle(), expired])
@@ -61,32 +52,8 @@ export async function closeCore(core: Core, release: boolean, closeFeatures: () 
     await cleanUp()
   }
   calls.close(true)
-  for (const token of activeWork.drainingTokens()) leaveToExpire(core, grants.get(token))
-  activeWork.abandon()
+  grants.enter('closed')
   streams?.lost()
   await Promise.race([connections.close(), expired.then(() => connections.drop())])
   wheel.clear(timeout)
-}
-
-/** Ends the grant locally at once, which signals its work. A stand-in takes its place until that has stopped. Never rejects. */
-function releaseAfterWork(core: Core, grant: Grant): Promise<void> {
-  const { activeWork, grants } = core
-  const { token, worker } = grant.info
-  return new Promise((resolve) => {
-    const done = (): void => resolve()
-    grant.releasedByClose = grant.lossReason === null
-    const standIn = grant.releasedByClose && activeWork.tasksOf(token).size > 0 ? grants.addStandIn(grant) : null
-    const onEnd = (running: readonly unknown[]): void => {
-      if (running.length > 0) done()
-      else releaseGrant(core, grant, { timeoutMs: CLOSE_RELEASE_MS }, worker?.exit).then(done, done)
-      // The check records an expiry that no timer has noticed, for `finish()` to report.
-      if (standIn !== null && standIn.remainingMs() > 0) standIn.lose('released')
-      if (running.length > 0) warnIfExpiredAfterClose(core, grant)
-    }
-    activeWork.drain(token, { onEnd })
-    grant.lose('released')
-    // That withdrew any renewal in flight.
-    grant.renewer?.checkNow()
-    activeWork.advance(token)
-  })
 }

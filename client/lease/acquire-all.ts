@@ -97,7 +97,7 @@ async function acquireInOrder(
   try {
     for (const entry of names) {
       const last = leases.at(-1)
-      const lost = last && Lease.grantOf(last).lossSignal()
+      const lost = last && Lease.handleOf(last).lossSignal()
       lost?.throwIfAborted()
       listeners.push(onAbort(lost, () => stop.abort(lost!.reason)))
       const waitMs = Math.max(0, Math.ceil(waitEndMs - deps.clocks.monotonicMs()))

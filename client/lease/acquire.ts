@@ -42,6 +42,7 @@ import { untilGranted } from './unlimited-wait.js'
 import type { WorkOptions } from './with-lease.js'
 
 export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
+  readonly grants: LeaseDeps['grants']
   readonly connections: GrantDeps['connections'] & RevisionDeps['connections']
   /** The default holder name. */
   readonly holder: string
@@ -174,13 +175,17 @@ class AcquireCall extends Call {
     if (this.#waitForever) this.#deps.session.allowPassing(this.seq)
   }
 
+  override isUnlimited(): boolean {
+    return this.#waitEndMs === Number.POSITIVE_INFINITY
+  }
+
   override queuedForMs(): number {
     return Math.min(Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs()), LIMITS.waitMsMax)
   }
 
   override fields(): readonly unknown[] {
     // Giving up would cost an unlimited wait its place.
-    this.persistent = this.queued && this.#waitEndMs === Number.POSITIVE_INFINITY
+    this.persistent = this.queued && this.isUnlimited()
     const args =
       this.#args.waitMs === 0
         ? this.#args
@@ -251,7 +256,7 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
       grant.renewed(reply.mark, result)
       if (grant.usable) {
         deps.session.answered(call.seq)
-        return new Lease(deps, grant)
+        return new Lease(deps, grant.register())
       }
     }
     // An offer needs a claim. So does a grant whose reply took so long that no validity is left.
@@ -259,7 +264,7 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
     try {
       await claim(deps, grant, withinMs, args.callOptions.signal)
       deps.session.answered(call.seq)
-      return new Lease(deps, grant)
+      return new Lease(deps, grant.register())
     } catch (error) {
       deps.cancellations.cancel(call.seq)
       if (!(error instanceof LeaseholdError)) throw error

@@ -3,7 +3,7 @@
  *
  * Invariants: it sends nothing after the limit, not even a retry, so hung work loses the lease at most one TTL later.
  * It never releases the grant, and does not keep the process alive. Several on one grant share its renewals.
- * While the client closes, it renews only the grant's stand-in.
+ * It stops with the handle under which it started, except that it goes on while `close({ release })` waits for the work.
  */
 
 import { durationMs, type LossReason } from '@leasehold/protocol/core'
@@ -13,7 +13,10 @@ import { WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
 import { currentContext } from '../util/context.js'
 import { type BusyRenewalDeps, CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
-import type { Grant, PendingRenewal, Renewer } from './grant.js'
+import type { Grant } from './grant.js'
+import { isRenewable } from './grant-state.js'
+import type { Handle } from './handle.js'
+import type { PendingRenewal, Renewer } from './renewal-status.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
 const RENEW_FOR_MS_MAX = 365 * 86_400_000
@@ -43,6 +46,7 @@ export const renewUntilStopped = (deps: BoundedRenewalDeps, grant: Grant): Bound
 export class BoundedRenewal extends WheelEntry implements Renewer {
   readonly #deps: BoundedRenewalDeps
   readonly #grant: Grant
+  readonly #handle: Handle
   readonly #forMs: number
   readonly #from: Mark
   readonly #onLimit: (reason: LeaseLostError) => void
@@ -57,6 +61,7 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
     super()
     this.#deps = deps
     this.#grant = grant
+    this.#handle = grant.handle
     this.#forMs = forMs
     this.#from = deps.timeline.mark()
     this.#onLimit = onLimit
@@ -65,7 +70,8 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
 
   stop(): void {
     this.#deps.wheel.clear(this)
-    if (this.#grant.renewer === this && this.#grant.lossReason === null) this.#grant.renewer = null
+    const { renewals } = this.#grant
+    if (renewals.renewer === this) renewals.renewer = null
   }
 
   override due(): void {
@@ -74,20 +80,21 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
 
   #check(): void {
     const { clocks, closing, timeline, wheel } = this.#deps
-    const grant = this.#grant.ending.standIn ?? this.#grant
-    const leftMs = grant.remainingMs()
+    const grant = this.#grant
+    const leftMs = grant.handle === this.#handle && isRenewable(grant.state) ? grant.remainingMs() : 0
     if (leftMs === 0) return
-    if (!grant.isStandIn) grant.renewer = this
+    grant.renewals.renewer = this
+    const isReleasing = grant.state.intent === 'releaseAfterWork'
     const { name, token } = grant.info
     let delayMs = timeline.leftMs(this.#from, this.#forMs)
     if (delayMs <= 0) {
       this.#renewal?.withdrawUnlessAwaited()
-      if (grant.isStandIn) return
+      if (isReleasing) return
       const detail = `lease ${name} is no longer renewed, and expires in ${leftMs} ms. ${this.#overran()}`
       this.#onLimit(new LeaseLostError(name, token, 'expired', 'no', detail))
       return
     }
-    if (grant.isStandIn || !closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(grant, leftMs))
+    if (isReleasing || !closing.signal.aborted) delayMs = Math.min(delayMs, this.#renewIfDue(grant, leftMs))
     wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
   }
 
@@ -99,9 +106,9 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
     const checkMs = ttlMs / CHECKS_PER_TTL
     const earlyInMs = Math.max(leftMs - prepareForStalls(this.#deps, ttlMs), this.#startedMs + checkMs - nowMs)
     const dueInMs = Math.min(leftMs - validityMs(ttlMs, drift) * RENEW_AT, earlyInMs)
-    if (dueInMs <= 0 && grant.renewal === null) {
+    if (dueInMs <= 0 && grant.renewals.inFlight === null) {
       // The backoff after a failed renewal must not outlast the lease.
-      grant.notBeforeMs = Math.min(grant.notBeforeMs, nowMs + leftMs / 4)
+      grant.renewals.notBeforeMs = Math.min(grant.renewals.notBeforeMs, nowMs + leftMs / 4)
       this.#startedMs = nowMs
       this.#renewal = startRenewal(this.#deps, grant, leftMs, this.checkNow)
     }
@@ -120,8 +127,8 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
   explain(reason: LossReason): string | null {
     if (reason !== 'expired' && reason !== 'unreachable') return null
     if (this.#deps.closing.signal.aborted) return 'The client was closed, which stops renewals'
-    const { renewalError } = this.#grant
-    if (renewalError !== null) return `The last renewal failed: ${renewalError.message}`
+    const { error } = this.#grant.renewals
+    if (error !== null) return `The last renewal failed: ${error.message}`
     if (this.#deps.timeline.leftMs(this.#from, this.#forMs) <= 0) return this.#overran()
     if (reason === 'unreachable') return 'A renewal got no reply in time'
     return 'renewFor cannot renew while the event loop is blocked: raise ttl, or move the work to a worker thread'

@@ -7,7 +7,7 @@
  * and missing one is safe. test/client/lease/handover.test.ts checks these assumptions about V8.
  */
 
-const FRAME_PREFIX = 'leaseholdWork'
+const FRAME_NAME = 'leaseholdWork'
 const FRAMES_MAX = 1_000
 
 export interface Candidate {
@@ -17,15 +17,14 @@ export interface Candidate {
   readonly source: object
 }
 
-/** For each candidate, whether its `frame` is on the stack or awaits a function that is, or its generator is running. */
-export function areCallers(candidates: readonly Candidate[]): boolean[] {
-  if (candidates.length === 0) return []
+/** Whether `frame` is on the stack or awaits a function that is, or the generator of `source` is running. */
+export function isCaller({ frame, source }: Candidate): boolean {
   // A stack trace identifies a strict function only by its name.
-  for (const [index, { frame }] of candidates.entries()) rename(frame, `${FRAME_PREFIX}${index}`)
+  rename(frame, FRAME_NAME)
   const sites = captureStack()
-  const names = sites.map((site) => site.getFunctionName())
-  for (const { frame } of candidates) rename(frame, 'frame')
-  return candidates.map(({ source }, index) => names.includes(`${FRAME_PREFIX}${index}`) || isRunning(source, sites))
+  const isOnStack = sites.some((site) => site.getFunctionName() === FRAME_NAME)
+  rename(frame, 'frame')
+  return isOnStack || isRunning(source, sites)
 }
 
 /**

@@ -7,8 +7,9 @@
  */
 
 import type { Clocks } from '../time/clocks.js'
-import type { Grant, PendingRenewal } from './grant.js'
+import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
+import type { PendingRenewal, RenewalStatus } from './renewal-status.js'
 
 /** A tenth of the shortest TTL. */
 const BLOCKED_MS = 10
@@ -38,7 +39,8 @@ export class EventLoopTurns {
   }
 
   /** Whether the event loop has not run for a while, or was blocked while the grant's renewal was in flight. */
-  isBlocked({ renewal }: Grant): boolean {
+  isBlocked(grant: Grant): boolean {
+    const renewal = grant.renewals.inFlight
     if (renewal !== null) {
       if (renewal === this.#delayed) return true
       this.#watched = renewal
@@ -68,28 +70,28 @@ export class EventLoopTurns {
   async #run(limitMs: number): Promise<void> {
     // The first immediate may run in the current iteration, before any timer or socket.
     for (let turn = 0; turn < 2; turn++) await new Promise<void>((resolve) => this.#clocks.soon(resolve))
-    const renewing = this.#grants.renewing()
+    const renewing = this.#grants.all().flatMap(({ renewals }) => (renewals.inFlight === null ? [] : [renewals]))
     if (renewing.length > 0) await this.#waitForRenewals(renewing, limitMs)
     this.#pause = null
     this.#delayed = null
     if (this.#probeMs === null) this.#probe()
   }
 
-  async #waitForRenewals(grants: readonly Grant[], limitMs: number): Promise<void> {
+  async #waitForRenewals(renewing: readonly RenewalStatus[], limitMs: number): Promise<void> {
     const fromMs = this.#clocks.monotonicMs()
     const budgetMs = Math.min(WAIT_MS_MAX, this.#budgetMs + (fromMs - this.#waitedUntilMs) * WAIT_RATE)
     await new Promise<void>((resolve) => {
       const timer = this.#clocks.after(Math.min(budgetMs, limitMs), resolve)
       timer.hold(true)
-      let pending = grants.length
+      let pending = renewing.length
       const onEnded = (): void => {
         if (--pending > 0) return
         timer.cancel()
         resolve()
       }
-      for (const grant of grants) grant.onRenewalEnded = onEnded
+      for (const renewals of renewing) renewals.onEnded = onEnded
     })
-    for (const grant of grants) grant.onRenewalEnded = null
+    for (const renewals of renewing) renewals.onEnded = null
     this.#waitedUntilMs = this.#clocks.monotonicMs()
     this.#budgetMs = Math.max(0, budgetMs - (this.#waitedUntilMs - fromMs))
   }

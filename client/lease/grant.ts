@@ -1,305 +1,212 @@
 /**
- * The holder's local state of one grant: how long it is valid, and why it ended. `Lease` and `PoolWorker` wrap it. It
- * sends nothing. Invariant: an ended grant never becomes valid again, whatever reply arrives late.
+ * The holder's one record of a grant: its validity by the local clocks, and the shell around the state machine of
+ * `grant-state.ts`, whose effects it runs.
+ *
+ * Invariant: effects run only once the state is final, and one at a time. If a listener raises an event, the state changes
+ * at once, and the effects of that event follow those that are already queued.
  */
 
 import type { Granted, LossReason, WorkerExit } from '@leasehold/protocol/core'
-import { type LeaseholdError, LeaseLostError, lossMessage } from '../errors.js'
-import type { RequestOptions } from '../rpc/request.js'
+import { LeaseLostError, lossMessage } from '../errors.js'
+import type { RequestDeps, RequestOptions } from '../rpc/request.js'
+import type { StatsRecorder } from '../stats/recorder.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
-import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
+import { WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
-import { type Context, contextOfShared, NO_CONTEXT } from '../util/context.js'
+import type { Context } from '../util/context.js'
+import type { Candidate } from './callers.js'
 import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
-
-/** Stalls are named as the cause of an expiry if they took this much of the TTL. */
-const STALLED_SHARE = 1 / 3
-
-const KEPT_UNRENEWED = 'A failed transfer stops renewal: call kept.ensure(), or continue in kept.run() with renewFor'
+import type { GrantInfo } from './grant-info.js'
+import {
+  type Effect,
+  type GrantEvent,
+  type GrantState,
+  type HandoverEnd,
+  type HolderEvent,
+  INITIAL,
+  isRenewable,
+  step,
+} from './grant-state.js'
+import { Handle, type HandleOwner } from './handle.js'
+import { LossReport } from './loss-report.js'
+import { ReleaseCall, type ReleaseDeps } from './release.js'
+import { RenewalStatus } from './renewal-status.js'
+import { type Refusal, TransferQueue } from './transfer.js'
 
 /** Shared by all grants of a client. */
-export interface GrantDeps {
+export interface GrantDeps extends RequestDeps, ReleaseDeps {
   readonly timeline: Timeline
-  readonly wheel: TimerWheel
   readonly expiryPoller: ExpiryPoller
   readonly clockRate: ClockRateMonitor
   readonly connections: { readonly generation: number }
-  /** Called when the grant first gets a loss signal or listener. */
-  onGrantWatched(grant: Grant): void
-  /** Called once, when the grant ends. */
-  onGrantEnded(grant: Grant): void
-}
-
-/** A renewal in flight. */
-export interface PendingRenewal {
-  wait(): Promise<void>
-  abandon(): void
-  /** Stops its retries, unless a caller waits for it. Does nothing once it has ended. */
-  withdrawUnlessAwaited(): void
-}
-
-/** Renews a grant on a timer. */
-export interface Renewer {
-  /** How much longer it may renew. */
-  leftMs(): number
-  /** Starts a renewal that is due, without waiting for its timer. Does nothing once it has stopped. */
-  checkNow(): void
-  /** Why it could not prevent this end, as a sentence for a message, or null if renewals have nothing to do with it. */
-  explain(reason: LossReason): string | null
-}
-
-/** A release, in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
-export interface PendingRelease {
-  wait(options: RequestOptions): Promise<LossReason | null>
-}
-
-/** How a grant ends. */
-interface Ending {
-  /** Resolves when the latest transfer has ended in any way. */
-  transfer: Promise<void> | null
-  /** The copy that the holder got back from its latest failed transfer. */
-  kept: Grant | null
-  /** A release has begun. */
-  released: boolean
-  /**
-   * `close()` ends a grant locally while the cluster still holds it for running work. This copy, which the application
-   * never sees, is renewed, expires and is revoked in its place.
-   */
-  standIn: Grant | null
-  /** Set once `close()` has left the grant to expire under running work. This copy only tells whether it is still valid. */
-  abandoned: Pick<Grant, 'usable'> | null
-  /** The client releases the grant by itself, after the work of `withLease()`, `lead()` or a partition. */
-  followsMainWork: boolean
-  warnedAfterClose: boolean
-}
-
-export interface GrantInfo {
-  readonly name: string
-  readonly token: number
-  readonly holder: string
-  readonly meta: string | null
-  readonly ttlMs: number
-  /** Set by the first reply, unless the grant is exclusive. */
-  readonly shared?: { readonly slot: number; readonly slots: number }
-  /** Set for the grant of a pool worker. `name` is then only used in messages. */
-  readonly worker?: {
-    readonly pool: string
-    readonly id: string
-    /** How it leaves if its client is closed. */
-    readonly exit?: WorkerExit
+  readonly stats: StatsRecorder
+  readonly grants: GrantSet & {
+    get(token: number): Grant | undefined
+    track(kind: 'transfer', request: Promise<unknown>): void
   }
+  readonly revocations: GrantSet
+  readonly warn: (detail: string) => void
 }
 
-/** The fields that identify a worker's grant in a request. */
-export const workerArgs = ({ token, worker }: GrantInfo) => ({ name: worker!.pool, worker: worker!.id, token })
+interface GrantSet {
+  add(grant: Grant): void
+  remove(grant: Grant): void
+}
 
-/** Whether the grant has ended, other than by its holder's own release or transfer. */
-export const wasLost = ({ lossReason }: Grant): boolean =>
-  lossReason !== null && lossReason !== 'released' && lossReason !== 'transferred'
+/** The function of `withLease()`, a round of `lead()`, or a tenure. */
+export interface MainWork extends Candidate {
+  /** Aborts the work's signal. Such work may run until then. */
+  interrupt(reason: Error): void
+  /** Replaces the warning about a loss under the work. */
+  readonly onLoss: ((loss: LeaseLostError) => void) | undefined
+}
 
-/** Once it has had a loss signal or listener, a grant is in the timer wheel, due at its local expiry. */
-export class Grant extends WheelEntry implements TimeJumpListener {
-  info: GrantInfo
-  readonly #deps: GrantDeps
-  #mark: Mark
-  #validityMs = 0
-  /**
-   * Why the grant ended. The error object is created lazily, because most grants end in a release and never need it.
-   */
-  #ended: LossReason | null = null
-  #lost: LeaseLostError | null = null
-  /** If stalls of the event loop caused the end, a sentence about them for messages. */
-  stallHint: string | null = null
-  #loss: AbortController | null = null
-  /** Null until the grant is watched. */
-  #lossListeners: Set<() => void> | null = null
+/** A handover, from its call until its request has ended. */
+export interface ActiveHandover {
+  readonly result: Promise<boolean>
+  /** Set while it waits for work whose signal it has aborted, so that the work starts no further step. */
+  readonly interruption: LeaseLostError | null
+  /** Cancels it if its caller's signal has aborted. An earlier listener of that signal must not complete it. */
+  cancelIfAborted(): void
+  interrupt(main: MainWork): void
+  drainEnded(end: HandoverEnd): void
+}
+
+/** While it is watched, a grant is in the timer wheel, due at its local expiry. */
+export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   /** The acquirer's async context, for the final event. Null if the channel had no subscriber. */
   context: Context | null = null
-  /** The async context in which the loss signal aborts. Null until the application has the signal. */
-  #lossContext: Context | null = null
-  /** The generation of the connection on which the cluster last confirmed the grant. */
-  connection = 0
-  /** The cluster has confirmed the end, so there is nothing to release. */
-  endedOnCluster = false
-  #renewal: PendingRenewal | null = null
-  /** Called once, when the renewal in flight ends in any way. */
-  onRenewalEnded: (() => void) | null = null
-  /** Shared with its clones, because a request by any of them ends all. */
-  ending: Ending = {
-    transfer: null,
-    kept: null,
-    released: false,
-    standIn: null,
-    abandoned: null,
-    followsMainWork: false,
-    warnedAfterClose: false,
-  }
-  /** `close()` has ended it locally, and releases it once its work has stopped. */
-  releasedByClose = false
-  /** Set while a handover waits for work whose signal it has aborted, so that the work starts no further step. */
-  interruption: LeaseLostError | null = null
-  /** The release, in flight or complete. */
-  release: PendingRelease | null = null
   /** For `runOnce()`: after the release, the cluster keeps the lease held until this time on the monotonic clock. */
   keepUntilMs: number | null = null
-  /** Consecutive failed renewals. */
-  failures = 0
-  /** The earliest time for the next renewal after a failure, on the monotonic clock. */
-  notBeforeMs = 0
-  /** The error of the last renewal, if it failed. */
-  renewalError: LeaseholdError | null = null
-  /** Set while work with `renewFor` runs, and kept if the grant ends meanwhile. */
-  renewer: Renewer | null = null
-  /** Its expiry under running work has caused a warning. */
-  warned = false
+  handover: ActiveHandover | null = null
+  readonly #deps: GrantDeps
+  #info: GrantInfo
+  #state = INITIAL
+  /** Not empty while effects are running. */
+  readonly #effects: Effect[] = []
+  #mark: Mark
+  #validityMs = 0
+  #connection = 0
+  #isWatched = false
+  #handle = new Handle(this, 0)
+  #renewals = new RenewalStatus()
+  #main: MainWork | null = null
+  #lossReport: LossReport | null = null
+  /** The release, whether queued, in flight or answered. */
+  #release: ReleaseCall | null = null
+  #transfers: TransferQueue | null = null
+  #drainWaiters: (() => void)[] | null = null
 
   /** A new grant has no validity until `renewed` applies a reply. */
   constructor(deps: GrantDeps, info: GrantInfo, mark: Mark) {
     super()
     this.#deps = deps
-    this.info = info
+    this.#info = info
     this.#mark = mark
   }
 
-  get isStandIn(): boolean {
-    return this.ending.standIn === this
+  get info(): GrantInfo {
+    return this.#info
   }
-
-  /** The renewal in flight. */
-  get renewal(): PendingRenewal | null {
-    return this.#renewal
+  get state(): GrantState {
+    return this.#state
   }
-  set renewal(renewal: PendingRenewal | null) {
-    const { onRenewalEnded } = this
-    this.#renewal = renewal
-    this.onRenewalEnded = null
-    onRenewalEnded?.()
+  /** The handle of the current generation. */
+  get handle(): Handle {
+    return this.#handle
   }
-
-  /** The validity left by the local clocks, in whole milliseconds. If none is left, ends the grant and returns 0. */
-  remainingMs(): number {
-    if (this.#ended !== null) return 0
-    const leftMs = this.#deps.timeline.leftMs(this.#mark, this.#validityMs)
-    if (leftMs >= 1) return Math.floor(leftMs)
-    this.#endLocally()
-    return 0
+  get renewals(): RenewalStatus {
+    return this.#renewals
+  }
+  get main(): MainWork | null {
+    return this.#main
+  }
+  /** Null unless the grant was lost. Does not check the clock. */
+  get lossReport(): LossReport | null {
+    return this.#lossReport
+  }
+  /** The generation of the connection on which the cluster last confirmed the grant. */
+  get connection(): number {
+    return this.#connection
   }
 
   /** Whether any validity is left. Unlike `remainingMs` it does not end the grant, which can then still be claimed. */
   get usable(): boolean {
-    return this.#ended === null && this.#deps.timeline.leftMs(this.#mark, this.#validityMs) >= 1
+    return this.#state.grant === 'valid' && this.#deps.timeline.leftMs(this.#mark, this.#validityMs) >= 1
+  }
+
+  /** The validity left by the local clocks, in whole milliseconds. If none is left, the grant lapses. */
+  remainingMs(): number {
+    if (this.#state.grant !== 'valid') return 0
+    const leftMs = this.#deps.timeline.leftMs(this.#mark, this.#validityMs)
+    if (leftMs >= 1) return Math.floor(leftMs)
+    const slept = this.#deps.timeline.suspended(this.#mark, this.#validityMs)
+    const tried = this.#renewals.inFlight !== null || this.#renewals.failures > 0
+    this.#step({ type: 'lapsed', reason: slept ? 'suspended' : tried ? 'unreachable' : 'expired' })
+    return 0
+  }
+
+  /** Records an expiry that no timer has noticed, as after work that blocked the event loop. */
+  expireIfDue(): void {
+    if (this.#state.intent !== 'release') this.remainingMs()
   }
 
   /** Ends a grant whose reply came too late to use. */
   expire(): LeaseLostError {
-    this.lose('expired')
-    return this.lost!
+    this.#step({ type: 'lapsed', reason: 'expired' })
+    return this.#handle.lost!
   }
 
-  get lossReason(): LossReason | null {
-    return this.#ended
+  /** Checks the clock, and returns the error if the grant was lost before its holder gave it up. */
+  findLoss(): LeaseLostError | null {
+    this.expireIfDue()
+    return this.#lossReport?.error ?? null
   }
 
-  /** The error for the loss, the same object for the same reason, or null if the grant has not ended. */
-  get lost(): LeaseLostError | null {
-    if (this.#ended === null || this.#lost !== null) return this.#lost
-    const { name, token } = this.info
-    const message = lossMessage(name, token, this.#ended, this.explain(this.#ended))
-    this.#lost = new LeaseLostError(name, token, this.#ended, 'yes', message)
-    return this.#lost
-  }
-
-  /** The cause of this end, as a sentence for a message, or null if no specific cause is known. */
-  explain(reason: LossReason): string | null {
-    const keptHint = reason === 'expired' && this.ending.kept === this ? KEPT_UNRENEWED : null
-    return this.stallHint ?? this.renewer?.explain(reason) ?? keptHint
+  errorFor(reason: LossReason): LeaseLostError {
+    if (reason === this.#state.loss) return this.#lossReport!.error
+    const { name, token } = this.#info
+    return new LeaseLostError(name, token, reason, 'yes', lossMessage(name, token, reason, null))
   }
 
   /** Applies a successful reply. Validity counts from `sent`, taken before that attempt. Ignored after the end. */
   renewed(sent: Mark, { ttlMs, remainingMs, holder, clusterMs, slot, slots }: Granted): void {
-    const { clockRate, timeline } = this.#deps
+    const { clockRate, connections, wheel } = this.#deps
     const mark = clockRate.answered(sent, clusterMs)
-    if (this.#ended !== null) return
-    this.#deps.wheel.stalls.watch(ttlMs)
-    this.failures = 0
-    this.renewalError = null
-    this.connection = this.#deps.connections.generation
-    if (this.info.ttlMs !== ttlMs) this.info = { ...this.info, ttlMs, holder }
-    if (slots > 1 && this.info.shared === undefined) this.info = { ...this.info, shared: { slot, slots } }
-    const forMs = validityMs(remainingMs, clockRate.drift)
-    // Replies can arrive out of order. Each is a guarantee by itself, so the latest expiry wins.
-    if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return
-    this.#mark = mark
-    this.#validityMs = forMs
-  }
-
-  /** Ends the grant locally. The first reason is kept. */
-  lose(reason: LossReason): void {
-    if (this.#ended !== null) return
-    this.#ended = reason
-    if (reason === 'expired' || reason === 'unreachable') this.stallHint = this.#explainStalls(reason)
-    this.#deps.wheel.clear(this)
-    this.#deps.expiryPoller.delete(this)
-    this.#deps.onGrantEnded(this)
-    this.renewal?.abandon()
-    this.renewal = null
-    if (this.#loss !== null) (this.#lossContext ?? NO_CONTEXT).runInAsyncScope(() => this.#loss!.abort(this.lost))
-    // Even if there is a signal: one that was created by a subscriber to this grant's end calls no listeners.
-    this.#callLossListeners()
+    if (!isRenewable(this.#state)) return
+    wheel.stalls.watch(ttlMs)
+    this.#renewals.failures = 0
+    this.#renewals.error = null
+    this.#connection = connections.generation
+    if (this.#info.ttlMs !== ttlMs) this.#info = { ...this.#info, ttlMs, holder }
+    if (slots > 1 && this.#info.shared === undefined) this.#info = { ...this.#info, shared: { slot, slots } }
+    this.#extend(mark, validityMs(remainingMs, clockRate.drift))
   }
 
   /** Ends the grant because the cluster reported its end. */
-  markEndedOnCluster(reason: LossReason): void {
-    this.endedOnCluster = true
-    this.lose(reason)
+  endedOnCluster(reason: LossReason): void {
+    this.#step({ type: 'ended', reason })
   }
 
-  /** Corrects the reason of a grant whose release or transfer found it revoked. The notice had not arrived by then. */
-  markFoundRevoked(): void {
-    if (wasLost(this)) return
-    this.#ended = 'revoked'
-    this.#lost = null
-  }
-
-  /** Aborts when the grant ends, at its local expiry at the latest. The reason is the LeaseLostError. */
-  lossSignal(): AbortSignal {
-    if (this.#loss === null) {
-      const live = this.#watch()
-      this.#loss ??= new AbortController()
-      // As the signal's first listener, so that whoever sees one of the two notifications finds that the other has begun.
-      if (live) this.#loss.signal.addEventListener('abort', () => this.#callLossListeners())
-      else this.#loss.abort(this.lost)
+  /** Registers a usable grant, and returns its record. That is another one if the client resumes a lease that it holds. */
+  register(): Grant {
+    const held = this.#deps.grants.get(this.#info.token)
+    if (held !== undefined && held.handle.remainingMs() > 0) {
+      held.#extend(this.#mark, this.#validityMs)
+      return held
     }
-    return this.#loss.signal
+    this.#publish('held')
+    this.#deps.grants.add(this)
+    return this
   }
 
-  /**
-   * Like a listener of `lossSignal`, but a release after `removeLossListener` creates no error and dispatches no event.
-   * Returns false, and never calls it, if the grant has ended.
-   */
-  addLossListener(listener: () => void): boolean {
-    if (!this.#watch()) return false
-    this.#lossListeners!.add(listener)
-    return true
-  }
-
-  removeLossListener(listener: () => void): void {
-    this.#lossListeners?.delete(listener)
-  }
-
-  /** `lossSignal` for the application, which adds listeners of its own. */
-  sharedLossSignal(): AbortSignal {
-    this.#lossContext = contextOfShared(this.#lossContext)
-    return this.lossSignal()
-  }
-
-  /** A live copy with the same validity, for when the cluster keeps a grant that ends locally. */
-  clone(): Grant {
-    const grant = new Grant(this.#deps, this.info, this.#mark)
-    grant.#validityMs = this.#validityMs
-    grant.ending = this.ending
-    return grant
+  /** Makes an expiry or a revocation end the grant without a check by its holder. */
+  watch(): void {
+    if (this.#isWatched) return
+    this.#isWatched = true
+    this.#arm()
+    this.#deps.revocations.add(this)
   }
 
   /** Ends the grant at its local expiry, or sets the timer again if a renewal has extended it. */
@@ -311,34 +218,145 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.due()
   }
 
-  /** Makes an expiry or a revocation end the grant without a check by its holder. Returns false if it has ended. */
-  #watch(): boolean {
-    if (this.remainingMs() === 0) return false
-    if (this.#lossListeners !== null) return true
-    this.#lossListeners = new Set()
-    this.#arm()
-    this.#deps.onGrantWatched(this)
-    return true
+  apply(event: HolderEvent): void {
+    this.handover?.cancelIfAborted()
+    this.expireIfDue()
+    this.#step(event)
   }
 
-  #callLossListeners(): void {
-    if (this.#lossListeners === null) return
-    for (const listener of this.#lossListeners) {
-      this.#lossListeners.delete(listener)
-      listener()
+  /** `main` is null for `run()` and `hold()`. The caller must have checked that the grant accepts work. */
+  startWork(main: MainWork | null): void {
+    if (main !== null) this.#main = main
+    this.#step({ type: main === null ? 'otherStarted' : 'mainStarted' })
+  }
+
+  endWork(main: MainWork | null): void {
+    this.apply({ type: main === null ? 'otherEnded' : 'mainEnded' })
+    if (main !== null) this.#main = null
+  }
+
+  /** Resolves when the drain in progress has ended. */
+  drainEnded(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#drainWaiters ??= []
+      this.#drainWaiters.push(resolve)
+    })
+  }
+
+  /** Starts a release, or joins the existing one. Resolves with null, or with the reason why the grant had already ended. */
+  release(options: RequestOptions, exit?: WorkerExit): Promise<LossReason | null> {
+    const call = this.releaseCall(options, exit)
+    this.apply({ type: 'release' })
+    return call.wait(options)
+  }
+
+  /** The call for a release that the state machine has queued, or is about to. The arguments apply only if it is new. */
+  releaseCall(options: RequestOptions | null, exit: WorkerExit = {}): ReleaseCall {
+    this.#release ??= new ReleaseCall(this.#deps, this, options, exit, (event) => {
+      // A later caller starts a new one.
+      if (event.type === 'failed') this.#release = null
+      this.#step(event)
+    })
+    return this.#release
+  }
+
+  /** Resolves with null if the grant was transferred. The caller must have checked `mayTransfer`, and the clock. */
+  transfer(to: string, options: RequestOptions): Promise<Refusal | null> {
+    const result = this.queueTransfer(to, options, 'last')
+    this.#step({ type: 'transfer' })
+    return result
+  }
+
+  /** Supplies the arguments of a transfer that the state machine has queued, or is about to. */
+  queueTransfer(to: string, options: RequestOptions, place: 'first' | 'last'): Promise<Refusal | null> {
+    this.#transfers ??= new TransferQueue(this.#deps, this.#info, (event) => this.#step(event))
+    const result = this.#transfers.add(to, options, place)
+    this.#deps.grants.track('transfer', result)
+    return result
+  }
+
+  #step(event: GrantEvent): void {
+    const effects = this.#effects
+    const isNested = effects.length > 0
+    const state = step(this.#state, event, effects)
+    this.#state = state
+    if (state.generation !== this.#handle.generation) {
+      this.#handle = new Handle(this, state.generation)
+      this.#renewals = new RenewalStatus()
+    }
+    if (state.loss !== null)
+      this.#lossReport ??= new LossReport(this.#info, state, this.#renewals, this.#deps.wheel.stalls.since(this.#mark))
+    if (isNested || effects.length === 0) return
+    try {
+      for (const effect of effects) this.#run(effect)
+    } finally {
+      effects.length = 0
     }
   }
 
-  #explainStalls(reason: LossReason): string | null {
-    const { totalMs, longestMs } = this.#deps.wheel.stalls.since(this.#mark)
-    if (totalMs === 0 || totalMs < this.info.ttlMs * STALLED_SHARE) return null
-    const stalls = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
-    const advice = `keep synchronous steps under ${Math.floor(this.info.ttlMs / 20)} ms (a twentieth of ttl) and await ensure() between them, or use a worker thread`
-    // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
-    if (this.renewer !== null && this.renewer.leftMs() <= 0)
-      return `${this.renewer.explain(reason)}. ${stalls}: ${advice}`
-    const failure = this.renewalError === null ? '' : `. The last renewal failed: ${this.renewalError.message}`
-    return `${stalls}: ${advice}${failure}`
+  #run(effect: Effect): void {
+    switch (effect) {
+      case 'keep':
+        this.#publish('held')
+        break
+      case 'settleTransfers':
+        this.#transfers!.settle(this.#handle)
+        break
+      case 'watch':
+        this.watch()
+        break
+      case 'unwatch':
+        this.#unwatch()
+        break
+      case 'endHandle':
+        this.#publish(this.#handle.lossReason!)
+        this.#renewals.abandon()
+        this.#handle.notify()
+        // While `close()` waits for the work, the abandoned renewal needs a successor.
+        this.#renewals.renewer?.checkNow()
+        break
+      case 'reportLossUnderWork':
+        this.#reportLoss(this.#lossReport!)
+        break
+      case 'interruptMain':
+        if (this.#main !== null) this.handover?.interrupt(this.#main)
+        break
+      case 'sendTransfer':
+        this.#transfers!.sendNext()
+        break
+      case 'sendRelease':
+        this.releaseCall(null, this.#info.worker?.exit).send()
+        break
+      case 'skipRelease':
+        this.#release?.skip(this.#state.loss ?? this.#handle.lossReason!)
+        break
+      case 'drainEnded':
+        for (const resolve of this.#drainWaiters?.splice(0) ?? []) resolve()
+        break
+      case 'forget':
+        this.#deps.grants.remove(this)
+        break
+      default:
+        this.handover!.drainEnded(effect)
+    }
+  }
+
+  #reportLoss(report: LossReport): void {
+    const onLoss = this.#main?.onLoss
+    if (onLoss !== undefined) onLoss(report.error)
+    else if (report.warning !== null) this.#deps.warn(report.warning)
+  }
+
+  #publish(state: 'held' | LossReason): void {
+    if (this.#info.worker === undefined) this.#deps.stats.lease(this, state)
+  }
+
+  /** Replies can arrive out of order. Each is a guarantee by itself, so the latest expiry wins. */
+  #extend(mark: Mark, forMs: number): void {
+    const { timeline } = this.#deps
+    if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return
+    this.#mark = mark
+    this.#validityMs = forMs
   }
 
   #arm(): void {
@@ -346,10 +364,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#deps.wheel.set(this, this.#deps.timeline.endMs(this.#mark, this.#validityMs))
   }
 
-  #endLocally(): void {
-    const slept = this.#deps.timeline.suspended(this.#mark, this.#validityMs)
-    const tried = this.renewal !== null || this.failures > 0
-    this.lose(slept ? 'suspended' : tried ? 'unreachable' : 'expired')
+  #unwatch(): void {
+    this.#renewals.abandon()
+    if (!this.#isWatched) return
+    this.#isWatched = false
+    this.#deps.wheel.clear(this)
+    this.#deps.expiryPoller.delete(this)
+    this.#deps.revocations.remove(this)
   }
 }
 

@@ -11,7 +11,9 @@ import type { AcquireOptions, LeadDecision } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
-import { DISPOSE_MS, Lease, releaseAndFindLoss } from './lease.js'
+import { isDraining } from './grant-state.js'
+import { Lease, releaseAndFindLoss } from './lease.js'
+import { DISPOSE_MS } from './release.js'
 import { unlessAborted } from './renewals.js'
 import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
 import { ErrorReporter, isCausedByAbort, wasGivenUp } from './work-errors.js'
@@ -157,14 +159,14 @@ export class LeaderLoop {
       const loss = outcome?.stop ? null : await this.#afterDrains(lease, () => releaseAndFindLoss(lease))
       if (outcome?.stop === false) await this.#afterHandover(lease)
       if (outcome !== undefined) this.#report(outcome.error)
-      const isLogged = !this.#hasOnError && Lease.grantOf(lease).ending.warnedAfterClose
+      const isLogged = !this.#hasOnError && Lease.grantOf(lease).lossReport?.isExpiryAfterClose
       if (this.#reportedToken !== lease.token && !isLogged) this.#report(loss)
     }
   }
 
   /** In an outage, a handover outlasts the disposal. A campaign could then win the lease back before it returns. */
   async #afterHandover(lease: Lease): Promise<void> {
-    const handover = Lease.handoverOf(lease)?.then(() => {})
+    const handover = Lease.grantOf(lease).handover?.result.then(() => {})
     // The handover's caller gets its error, and the next campaign checks the signal.
     if (handover !== undefined) await unlessAborted(handover, this.#signal).catch(() => {})
   }
@@ -176,22 +178,23 @@ export class LeaderLoop {
 
   /** Calls the work until it stops or throws, or the lease is lost. */
   async #runAsLeader(lease: Lease): Promise<Outcome> {
+    const grant = Lease.grantOf(lease)
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
       throwIfStopped(this.#deps, this.#signal)
-      if (this.#deps.activeWork.isDraining(lease.token)) await this.#afterDrains(lease, () => {})
+      if (isDraining(grant.state)) await this.#afterDrains(lease, () => {})
       try {
         await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
         return recover(error, true)
       }
       // No round may start once a handover or a shutdown has begun, which may have happened during that wait.
-      if (lease.lost !== null || this.#signal.aborted || this.#deps.activeWork.isDraining(lease.token)) continue
+      if (lease.lost !== null || this.#signal.aborted || isDraining(grant.state)) continue
       let decision: unknown
       let roundSignal = this.#signal
       try {
         const options = { signal: this.#signal, renewForMs: this.#renewForMs, main: this.#work }
-        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => {
+        decision = await runWork(this.#deps, [grant], options, (signal) => {
           roundSignal = signal
           return this.#runRound(lease, signal)
         })
@@ -232,8 +235,8 @@ export class LeaderLoop {
   /** During a handover, the work's signal aborts, and `run()` and `hold()` throw CLOSED. */
   #isFromHandover(lease: Lease, error: LeaseholdError): boolean {
     if (error instanceof LeaseLostError) return error.token === lease.token && wasGivenUp(error)
-    const { lost } = Lease.grantOf(lease)
-    return error.code === 'CLOSED' && (lost === null ? this.#deps.activeWork.isDraining(lease.token) : wasGivenUp(lost))
+    const { lost } = Lease.handleOf(lease)
+    return error.code === 'CLOSED' && (lost === null ? isDraining(Lease.grantOf(lease).state) : wasGivenUp(lost))
   }
 
   /** Work that returns no valid decision is called again after a delay, with one warning. */

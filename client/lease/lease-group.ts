@@ -66,7 +66,7 @@ export class LeaseGroup implements AsyncDisposable {
     const loss = new AbortController()
     this.#loss = loss
     for (const lease of this.leases) {
-      const signal = Lease.grantOf(lease).lossSignal()
+      const signal = Lease.handleOf(lease).lossSignal()
       if (signal.aborted) loss.abort(signal.reason)
       else onAbort(signal, () => this.#lossContext!.runInAsyncScope(() => loss.abort(signal.reason)))
     }

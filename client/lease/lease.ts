@@ -1,29 +1,27 @@
 /**
- * The holder's handle for a lease. Invariants: under running work, it renews in the background only for `renewFor`,
- * and it ends locally before any request that ends it is sent.
+ * The public API of a held lease: a grant and one generation of it. `grant-state.ts` decides how it ends.
+ * Invariant: under running work, it renews in the background only for `renewFor`.
  */
 
 import { checkName, type Duration, durationMs, type LossReason } from '@leasehold/protocol/core'
 import { abortedError, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import { parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
 import type { RequestOptions } from '../rpc/request.js'
-import type { StatsRecorder } from '../stats/recorder.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
-import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
-import type { Task } from './active-work.js'
-import { forgetExpiry, warnIfExpiredAfterClose } from './after-close.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
-import { type Grant, wasLost } from './grant.js'
+import type { Grant } from './grant.js'
+import { failureOfFinish, isDraining, mayTransfer } from './grant-state.js'
 import type { GrantTable } from './grant-table.js'
-import { callingWork, checkHandover, drainForHandover, type HandoverArgs } from './handover.js'
-import { type ReleaseDeps, releaseGrant } from './release.js'
+import type { Handle } from './handle.js'
+import { checkHandover, Handover, joinHandover } from './handover.js'
+import { DISPOSE_MS } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
-import { type Refusal, Transfer } from './transfer.js'
-import { checkWork, detectLoss, runWork, throwIfLost, type WorkDeps, warnIfExpired, watchKept } from './with-lease.js'
+import type { Refusal } from './transfer.js'
+import { checkWork, runWork, throwIfLost, type WorkDeps } from './with-lease.js'
 
 const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
@@ -43,18 +41,14 @@ function shortRenewalsError(minMs: number, leftMs: number, ttlMs: number): Lease
   return new LeaseholdError('UNREACHABLE', detail, { executed: 'yes' })
 }
 
-/** `await using` waits no longer than this for the release. */
-export const DISPOSE_MS = 2_000
-
 /**
  * The work of `withLease()`, or with a `LeaseGroup` that of `withLeases()`. `signal` aborts, with the same reason, when
  * a lease ends or the caller's signal aborts. It also aborts when `renewFor` has passed, and for a handover.
  */
 export type LeaseWork<T, Held = Lease> = (lease: Held, signal: AbortSignal) => Promise<T> | T
 
-export interface LeaseDeps extends RpcDeps, ReleaseDeps, WorkDeps {
+export interface LeaseDeps extends RpcDeps, WorkDeps {
   readonly grants: GrantTable
-  readonly stats: StatsRecorder
   readonly turns: EventLoopTurns
   /** Whether any endpoint uses TLS. */
   readonly usesTls: boolean
@@ -95,22 +89,20 @@ brandError(NotTransferredError, 'NotTransferredError')
 export class Lease implements AsyncDisposable {
   readonly #deps: LeaseDeps
   readonly #grant: Grant
+  readonly #handle: Handle
   /** The validity right after a renewal, and so the largest possible `min`. */
   readonly #fullMs: number
-  /** The holder has released or transferred the lease. */
-  #givenUp = false
-  #transferring: Transfer<Lease> | null = null
-  #handover: Promise<boolean> | null = null
+  /** The next generation, so that concurrent transfers that are all refused return the same object. */
+  #kept: Lease | null = null
   /** The validity at which `ensure()` last found the event loop running. It checks once per millisecond. */
   #checkedAtMs = 0
 
   /** Internal. Use `acquire()`. */
-  constructor(deps: LeaseDeps, grant: Grant) {
+  constructor(deps: LeaseDeps, grant: Grant, handle = grant.handle) {
     this.#deps = deps
     this.#grant = grant
+    this.#handle = handle
     this.#fullMs = validityMs(grant.info.ttlMs, deps.drift)
-    deps.stats.lease(grant, 'held')
-    deps.grants.add(grant)
   }
 
   /** Internal. */
@@ -118,9 +110,9 @@ export class Lease implements AsyncDisposable {
     return lease.#grant
   }
 
-  /** Internal. The handover in progress. */
-  static handoverOf(lease: Lease): Promise<boolean> | null {
-    return lease.#handover
+  /** Internal. */
+  static handleOf(lease: Lease): Handle {
+    return lease.#handle
   }
 
   /** Internal. Throws unless the lease accepts new work. */
@@ -166,12 +158,12 @@ export class Lease implements AsyncDisposable {
   }
   /** Why the lease ended, or null if no end has been noticed yet. Reading it does not check the clock. */
   get lost(): LossReason | null {
-    return this.#grant.lossReason
+    return this.#handle.lossReason
   }
 
   /** How long the lease can still be relied on, in whole milliseconds, or 0 once it is lost. No I/O; never throws. */
   remainingMs(): number {
-    return this.#grant.remainingMs()
+    return this.#handle.remainingMs()
   }
 
   /**
@@ -186,8 +178,8 @@ export class Lease implements AsyncDisposable {
    * ```
    */
   assert(min?: Duration): void {
-    const leftMs = this.#grant.remainingMs()
-    if (this.#grant.lost !== null) throw this.#grant.lost
+    const leftMs = this.#handle.remainingMs()
+    if (leftMs === 0) throw this.#handle.lost
     if (min === undefined || leftMs >= this.#minMs(min)) return
     const detail = `lease ${this.name} has ${leftMs} ms left, but assert() requires ${this.#minMs(min)} ms; call ensure() first, or raise the \`min\` option of lead()`
     throw new LeaseLostError(this.name, this.token, 'expired', 'no', detail)
@@ -214,9 +206,10 @@ export class Lease implements AsyncDisposable {
    */
   ensure(min: Duration = 1, options?: Pick<WaitOptions, 'signal'>): Promise<void> {
     if (options?.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
-    if (this.#grant.interruption !== null) return Promise.reject(this.#grant.interruption)
+    const { handover } = this.#grant
+    if (handover?.interruption) return Promise.reject(handover.interruption)
     const minMs = knownDurationMs(min)
-    const leftMs = this.#grant.remainingMs()
+    const leftMs = this.#handle.remainingMs()
     if (leftMs > 0 && minMs >= 0 && leftMs >= minMs && this.#mayProceed(leftMs)) return DONE
     return this.#ensure(min, options)
   }
@@ -229,8 +222,8 @@ export class Lease implements AsyncDisposable {
    */
   async renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
     if (options?.signal?.aborted) throw abortedError(options.signal, 'no')
-    const leftMs = this.#grant.remainingMs()
-    if (this.#grant.lost !== null) throw this.#grant.lost
+    const leftMs = this.#handle.remainingMs()
+    if (leftMs === 0) throw this.#handle.lost
     await this.#renew(leftMs, options?.signal)
   }
 
@@ -245,7 +238,7 @@ export class Lease implements AsyncDisposable {
    * ```
    */
   lostSignal(): AbortSignal {
-    return this.#grant.sharedLossSignal()
+    return this.#handle.sharedLossSignal()
   }
 
   /**
@@ -261,9 +254,15 @@ export class Lease implements AsyncDisposable {
    */
   hold(): Disposable {
     this.#checkOpen()
-    const task: Task = { main: null }
-    this.#deps.activeWork.enter(this.token, task)
-    return { [Symbol.dispose]: () => this.#deps.activeWork.leave(this.token, task) }
+    this.#grant.startWork(null)
+    let isHeld = true
+    return {
+      [Symbol.dispose]: () => {
+        if (!isHeld) return
+        isHeld = false
+        this.#grant.endWork(null)
+      },
+    }
   }
 
   /**
@@ -285,16 +284,12 @@ export class Lease implements AsyncDisposable {
       throwIfLost([grant])
       return result
     }
-    const task: Task = { main: null }
-    this.#deps.activeWork.enter(this.token, task)
-    const unsubscribe = onAbort(grant.lossSignal(), () => warnIfExpired(this.#deps, grant))
+    // Without `renewFor`, a loss has never been thrown. It causes a warning.
+    grant.startWork(null)
     try {
       return await work(this.lostSignal())
     } finally {
-      detectLoss(grant)
-      warnIfExpiredAfterClose(this.#deps, grant)
-      unsubscribe()
-      this.#deps.activeWork.leave(this.token, task)
+      grant.endWork(null)
     }
   }
 
@@ -309,8 +304,7 @@ export class Lease implements AsyncDisposable {
     const callOptions = this.#parseOptions('release', options)
     // The work of `runOnce()` releases its lease to let another caller try.
     this.#grant.keepUntilMs = null
-    forgetExpiry(this.#deps, this.#grant)
-    return (await this.#release(callOptions)) === null
+    return (await this.#grant.release(callOptions)) === null
   }
 
   /**
@@ -322,17 +316,12 @@ export class Lease implements AsyncDisposable {
    */
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
-    const loss = detectLoss(this.#grant)
-    const stillHeld = this.#grant.lossReason === null
-    const givenUpInTime = this.#givenUp && loss === null
-    const lost = givenUpInTime ? null : (loss ?? this.#grant.lost)
-    forgetExpiry(this.#deps, this.#grant)
-    const ended = await this.#endAndRelease(callOptions).catch(() => (stillHeld ? null : 'unreachable'))
-    // If the lease expired while the release was in flight, the work had already finished.
-    if (ended === null || (stillHeld && ended === 'expired')) return
-    // The holder may learn of a revocation only from the reply to its release.
-    if (givenUpInTime && ended !== 'revoked') return
-    throw lost ?? new LeaseLostError(this.name, this.token, ended)
+    const grant = this.#grant
+    grant.expireIfDue()
+    const before = grant.state
+    const reply = await grant.release(callOptions).catch(() => 'noReply' as const)
+    const reason = failureOfFinish(before, this.#handle.generation, reply)
+    if (reason !== null) throw reason === this.lost ? this.#handle.lost : grant.errorFor(reason)
   }
 
   /**
@@ -350,43 +339,9 @@ export class Lease implements AsyncDisposable {
   async transfer(to: string, options: WaitOptions = {}): Promise<void> {
     const recipient = checked(() => checkName(to, 'to'))
     const callOptions = this.#parseOptions('transfer', options)
-    if (!this.#transferring?.isOpen) this.assert()
-    await this.#transfer(recipient, callOptions)
-  }
-
-  #transfer(to: string, options: RequestOptions): Promise<void> {
-    const grant = this.#grant
-    const { standIn } = grant.ending
-    if (this.#transferring === null) {
-      const kept = (standIn ?? grant).clone()
-      this.#transferring = new Transfer(this.#deps, grant, () => this.#keep(kept))
-    }
-    const transfer = this.#transferring
-    this.#givenUp = true
-    let start = (): void => {}
-    // Recorded first, because a listener of the loss may release the lease or close the client.
-    const request = new Promise<Refusal<Lease> | null>((resolve) => {
-      start = () => resolve(transfer.send(to, options))
-    })
-    grant.ending.transfer = this.#deps.grants.track('transfer', request)
-    grant.lose('transferred')
-    standIn?.lose('transferred')
-    start()
-    return request.then((refusal) => {
-      if (refusal === null) return
-      const { detail, kept } = refusal
-      throw new NotTransferredError(kept === null ? `${detail}; ${NOT_KEPT}` : detail, kept ?? this)
-    })
-  }
-
-  #keep(kept: Grant): Lease {
-    const { ending } = kept
-    ending.kept = kept
-    const lease = createLease(this.#deps, kept)
-    // A release that began during the transfer is about to end the grant.
-    if (ending.released) kept.lose('released')
-    else watchKept(this.#deps, kept)
-    return lease
+    this.#checkTransferable()
+    const refusal = await this.#grant.transfer(recipient, callOptions)
+    if (refusal !== null) throw this.#refusalError(refusal)
   }
 
   /**
@@ -407,75 +362,41 @@ export class Lease implements AsyncDisposable {
    */
   async handover(options: HandoverOptions = {}): Promise<boolean> {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
-    const { activeWork } = this.#deps
-    const joined = this.#handover
-    if (joined !== null) activeWork.advance(this.token, callingWork(this.#deps, this.#grant))
-    return joined ?? this.#startHandover(checkHandover(this.#deps, options))
-  }
-
-  #startHandover(args: HandoverArgs): Promise<boolean> {
-    const { signal } = args.callOptions
-    // After a failed transfer, another object has the grant.
-    const grant = this.#deps.grants.get(this.token) ?? this.#grant
-    const beforeClose = !grant.releasedByClose
-    const hadWork = this.#deps.activeWork.tasksOf(this.token).size > 0
-    // The drain misses a loss under the work that calls the handover, and one that only the release reveals.
-    const lostUnderWork = (): boolean => hadWork && detectLoss(grant) !== null
-    let startDrain = (): void => {}
-    const forget = (): void => {
-      if (this.#handover === result) this.#handover = null
-    }
-    const result = new Promise<boolean>((resolve, reject) => {
-      startDrain = drainForHandover(this.#deps, grant, args, (drained) => {
-        if (signal?.aborted) {
-          forget()
-          reject(abortedError(signal, 'no'))
-        } else
-          this.#stepDown(args, drained, beforeClose)
-            .finally(forget)
-            .then(() => resolve(drained && !lostUnderWork()), reject)
-      })
-    })
-    this.#handover = result
-    startDrain()
-    return result
-  }
-
-  /** Ends the lease locally before it returns. A `close()` that came after the handover leaves it to its recipient. */
-  async #stepDown({ to, callOptions }: HandoverArgs, drained: boolean, beforeClose: boolean): Promise<void> {
     const grant = this.#grant
-    const { standIn } = grant.ending
-    if (!drained && standIn !== null && wasLost(standIn)) {
-      if (to === null) return
-      throw standIn.lost
-    }
-    if (to === null) {
-      // A release that succeeds would hide from `finish()` that the lease was lost under running work.
-      const skipRelease = !drained && grant.remainingMs() === 0 && !this.#givenUp && !grant.releasedByClose
-      if (!skipRelease) await this.#release(callOptions)
-      return
-    }
-    const stillHeld = beforeClose && grant.releasedByClose && grant.release === null && this.#transferring === null
-    if (!this.#transferring?.isOpen && !stillHeld) this.assert()
-    await this.#transfer(to, callOptions)
+    if (grant.handover !== null) return joinHandover(grant, grant.handover)
+    const args = checkHandover(this.#deps, options)
+    if (args.to !== null) this.#checkTransferable()
+    return new Handover(this.#deps, grant, args, (refusal) => this.#refusalError(refusal)).result
   }
 
   /** Releases the lease. Waits at most 2 s and never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
-    forgetExpiry(this.#deps, this.#grant)
-    await this.#release({ timeoutMs: DISPOSE_MS }).catch(() => {})
+    await this.#grant.release({ timeoutMs: DISPOSE_MS }).catch(() => {})
   }
 
   #checkOpen(): void {
     this.assert()
-    if (this.#deps.activeWork.isDraining(this.token))
+    if (isDraining(this.#grant.state))
       throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
+  }
+
+  #checkTransferable(): void {
+    const grant = this.#grant
+    grant.handover?.cancelIfAborted()
+    grant.expireIfDue()
+    if (grant.handle !== this.#handle || !mayTransfer(grant.state)) throw this.#handle.lost
+  }
+
+  #refusalError({ detail, handle }: Refusal): NotTransferredError {
+    if (handle === this.#handle) return new NotTransferredError(`${detail}; ${NOT_KEPT}`, this)
+    this.#kept ??= createLease(this.#deps, this.#grant, handle)
+    return new NotTransferredError(detail, this.#kept)
   }
 
   /** Starts a renewal if one is due. Returns false if the event loop must run first. */
   #mayProceed(leftMs: number): boolean {
     const grant = this.#grant
-    if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
+    if (leftMs < grant.info.ttlMs / 2 && grant.renewals.inFlight === null) startRenewal(this.#deps, grant, leftMs)
     if (leftMs === this.#checkedAtMs) return true
     this.#renewEarly(leftMs)
     if (this.#deps.turns.isBlocked(grant)) return false
@@ -490,16 +411,16 @@ export class Lease implements AsyncDisposable {
     const busyAtMs = Math.min(prepareForStalls(this.#deps, ttlMs), this.#fullMs - ttlMs / CHECKS_PER_TTL)
     // With TLS, half of the TTL is too short for a reconnect that begins only after the first stall.
     const dueAtMs = Math.max(busyAtMs, this.#deps.usesTls ? this.#fullMs * RENEW_AT : 0)
-    if (leftMs < dueAtMs && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
+    if (leftMs < dueAtMs && grant.renewals.inFlight === null) startRenewal(this.#deps, grant, leftMs)
   }
 
   async #ensure(min: Duration, options: Pick<WaitOptions, 'signal'> | undefined): Promise<void> {
     const minMs = this.#minMs(min)
     const grant = this.#grant
     for (let renewals = 0, paused = false; ; ) {
-      const leftMs = grant.remainingMs()
-      if (grant.lost !== null) throw grant.lost
-      if (grant.interruption !== null) throw grant.interruption
+      const leftMs = this.#handle.remainingMs()
+      if (leftMs === 0) throw this.#handle.lost
+      if (grant.handover?.interruption) throw grant.handover.interruption
       if (leftMs >= minMs) {
         if (this.#mayProceed(leftMs) || paused) return
         paused = true
@@ -528,23 +449,6 @@ export class Lease implements AsyncDisposable {
     throw minTooLargeError(minMs, this.#fullMs, this.ttlMs)
   }
 
-  /** A grant records only the first reason why it ended, so an expiry must be detected before the release. */
-  #release(options: RequestOptions): Promise<LossReason | null> {
-    detectLoss(this.#grant)
-    return this.#endAndRelease(options)
-  }
-
-  /** Ends the grant locally, then releases it. Resolves with null, or with the reason why it had already ended. */
-  async #endAndRelease(options: RequestOptions): Promise<LossReason | null> {
-    const grant = this.#grant
-    this.#givenUp = true
-    if (grant.endedOnCluster && grant.release === null) return grant.lossReason
-    this.#deps.grants.markReleased(grant)
-    const ended = await releaseGrant(this.#deps, grant, options)
-    if (ended === 'revoked') grant.markFoundRevoked()
-    return ended
-  }
-
   /** Throws before anything changes if the signal is already aborted. */
   #parseOptions(method: string, options: WaitOptions): RequestOptions {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
@@ -554,11 +458,9 @@ export class Lease implements AsyncDisposable {
 
 /** Releases a lease whose work has ended. Returns the error if it was lost before that, and never throws. */
 export async function releaseAndFindLoss(lease: Lease): Promise<LeaseLostError | null> {
-  const grant = Lease.grantOf(lease)
-  const loss = detectLoss(grant)
   await lease[Symbol.asyncDispose]()
   // The reply may be the first news of a revocation.
-  return loss ?? (wasLost(grant) ? grant.lost : null)
+  return Lease.grantOf(lease).lossReport?.error ?? null
 }
 
 /** Validates the arguments of `run()`, and returns `renewFor` in milliseconds or null. */
@@ -590,4 +492,4 @@ function cachedDurationMs(value: Duration, field: string): number {
 }
 
 /** Outside the class, because esbuild renames a class that refers to itself, and users would see `_Lease` in logs. */
-const createLease = (deps: LeaseDeps, grant: Grant): Lease => new Lease(deps, grant)
+const createLease = (deps: LeaseDeps, grant: Grant, handle: Handle): Lease => new Lease(deps, grant, handle)

@@ -1,7 +1,7 @@
 /**
- * Releases a grant. The request is retried until the cluster replies or the TTL has passed, even after its callers have
- * stopped waiting, so that one lost message does not leave an unused lease held. It keeps the process alive only while
- * a caller waits.
+ * The request that releases a grant. It is retried until the cluster replies or the TTL has passed, even after its callers
+ * have stopped waiting, so that one lost message does not leave an unused lease held. It keeps the process alive only
+ * while a caller waits.
  */
 
 import {
@@ -21,32 +21,56 @@ import { Call } from '../rpc/call.js'
 import { grantError, type RequestDeps, type RequestOptions } from '../rpc/request.js'
 import { withTimeout } from '../time/sleep.js'
 import type { TimerWheel } from '../time/timer-wheel.js'
-import { type Grant, type PendingRelease, workerArgs } from './grant.js'
+import { type Context, currentContext } from '../util/context.js'
+import { type GrantInfo, workerArgs } from './grant-info.js'
+import type { RequestEvent } from './grant-state.js'
+
+/** `await using` and `close()` wait no longer than this for a release. */
+export const DISPOSE_MS = 2_000
 
 export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
   readonly wheel: TimerWheel
 }
 
+interface Released {
+  readonly info: GrantInfo
+  readonly keepUntilMs: number | null
+}
+
 /** Null on success. Otherwise, why the grant had already ended. */
 type ReleaseResult = LossReason | null
 
-class ReleaseCall extends Call implements PendingRelease {
+export class ReleaseCall extends Call {
   override readonly op: Op
   override readonly persistent = true
   readonly #deps: ReleaseDeps
-  readonly #grant: Grant
+  readonly #grant: Released
+  readonly #exit: WorkerExit
+  readonly #retryForMs: number
+  readonly #onEnd: (event: RequestEvent) => void
   readonly #result: Promise<ReleaseResult>
   #resolve!: (result: ReleaseResult) => void
   #reject!: (error: LeaseholdError) => void
   #callers = 0
-  readonly #exit: WorkerExit
+  /** The async context of a caller that waits before the request is sent, for its events. */
+  #callerContext: Context | null = null
 
-  constructor(deps: ReleaseDeps, grant: Grant, exit: WorkerExit) {
+  /** `options` are those of the first caller, or null for the release by `close()`. */
+  constructor(
+    deps: ReleaseDeps,
+    grant: Released,
+    options: RequestOptions | null,
+    exit: WorkerExit,
+    onEnd: (event: RequestEvent) => void,
+  ) {
     super()
-    this.#exit = exit
     this.#deps = deps
     this.#grant = grant
+    this.#exit = exit
+    this.#retryForMs = Math.max(grant.info.ttlMs, options?.timeoutMs ?? DISPOSE_MS)
+    this.#onEnd = onEnd
     this.op = grant.info.worker === undefined ? OP.release : OP.workerLeave
+    this.criticality = options?.criticality ?? null
     this.keepAlive = false
     this.#result = new Promise((resolve, reject) => {
       this.#resolve = resolve
@@ -54,6 +78,18 @@ class ReleaseCall extends Call implements PendingRelease {
     })
     // The call can fail after its last caller has left.
     this.#result.catch(() => {})
+  }
+
+  send(): void {
+    const { calls, clocks } = this.#deps
+    const deadlineMs = clocks.monotonicMs() + this.#retryForMs
+    if (this.#callerContext === null) calls.submit(this, deadlineMs)
+    else this.#callerContext.runInAsyncScope(() => calls.submit(this, deadlineMs))
+  }
+
+  /** Ends the call without a request, because the cluster has already ended the grant. An earlier result stands. */
+  skip(reason: LossReason): void {
+    this.#resolve(reason)
   }
 
   override fields(): readonly unknown[] {
@@ -66,26 +102,21 @@ class ReleaseCall extends Call implements PendingRelease {
   }
 
   override answered(code: number, fields: readonly unknown[]): void {
-    if (code === OK) this.#resolve(null)
-    else if (code === ERRORS.LEASE_LOST.wire) this.#resolve(LOST.decode(fields).reason)
-    else if (code === ERRORS.POOL_NOT_FOUND.wire) this.#resolve('deleted')
+    if (code === OK) this.#ended(null)
+    else if (code === ERRORS.LEASE_LOST.wire) this.#ended(LOST.decode(fields).reason)
+    else if (code === ERRORS.POOL_NOT_FOUND.wire) this.#ended('deleted')
     else this.failed(grantError(this.#grant.info.name, code, fields))
   }
 
-  /** Ends the call without a request, because the cluster has already ended the grant. */
-  skip(): void {
-    this.#resolve(this.#grant.lossReason)
-  }
-
-  /** Clears the grant's release, so that a later call starts a new one. */
   override failed(error: LeaseholdError): void {
-    this.#grant.release = null
     this.#reject(error)
+    this.#onEnd({ type: 'failed', inDoubt: error.executed === 'unknown' })
   }
 
   /** Waits for the result on behalf of one caller. That caller's timeout or signal does not cancel the release. */
   async wait(options: RequestOptions): Promise<ReleaseResult> {
     const { calls } = this.#deps
+    if (this.id === 0) this.#callerContext ??= currentContext()
     if (this.#callers++ === 0) calls.setKeepAlive(this, true)
     try {
       const timeoutError = () => calls.errorOf(this)
@@ -94,27 +125,9 @@ class ReleaseCall extends Call implements PendingRelease {
       if (--this.#callers === 0) calls.setKeepAlive(this, false)
     }
   }
-}
 
-/**
- * Starts a release, or joins the existing one. The grant must already have ended locally. The release follows any
- * transfer in flight, which it could otherwise overtake, and is not sent if that succeeds.
- */
-export function releaseGrant(
-  deps: ReleaseDeps,
-  grant: Grant,
-  options: RequestOptions,
-  exit: WorkerExit = {},
-): Promise<ReleaseResult> {
-  if (grant.release === null) {
-    const call = new ReleaseCall(deps, grant, exit)
-    grant.release = call
-    call.criticality = options.criticality ?? null
-    const submit = (): void =>
-      deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))
-    grant.ending.released = true
-    if (grant.ending.transfer === null) submit()
-    else void grant.ending.transfer.then(() => (grant.endedOnCluster ? call.skip() : submit()))
+  #ended(result: ReleaseResult): void {
+    this.#resolve(result)
+    this.#onEnd({ type: 'answered', reason: result ?? 'released' })
   }
-  return grant.release.wait(options)
 }

@@ -12,7 +12,9 @@ import { RENEWAL_BACKOFF_MS_MAX } from '../rpc/retry-budget.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
-import { type Grant, type PendingRenewal, workerArgs } from './grant.js'
+import type { Grant } from './grant.js'
+import { workerArgs } from './grant-info.js'
+import type { PendingRenewal } from './renewal-status.js'
 
 export type RenewalDeps = Pick<RpcDeps, 'calls' | 'clocks' | 'session' | 'timeoutMs'>
 
@@ -38,7 +40,7 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 
   override isCleanup(): boolean {
-    return this.#grant.isStandIn
+    return this.#grant.state.intent === 'releaseAfterWork'
   }
 
   /** Resolves once the grant is renewed. Waiting keeps the process alive. */
@@ -62,38 +64,36 @@ class RenewalCall extends Call implements PendingRenewal {
   /** The new validity counts from `mark`, taken before this attempt. */
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
     const grant = this.#grant
-    grant.renewal = null
+    grant.renewals.ended()
     if (code === OK) {
       grant.renewed(mark, GRANTED.decode(fields))
-      grant.lost === null ? this.#resolve?.() : this.#reject?.(grant.lost)
+      this.#resolve?.()
       this.#onRenewed?.()
       return
     }
     const error = grantError(grant.info.name, code, fields)
-    if (error.code === 'LEASE_LOST') grant.markEndedOnCluster(LOST.decode(fields).reason)
-    this.#reject?.(grant.lost ?? error)
+    if (error.code === 'LEASE_LOST') grant.endedOnCluster(LOST.decode(fields).reason)
+    this.#reject?.(grant.handle.lost ?? error)
   }
 
-  /** The grant has ended: withdraws the request and rejects its waiters without waiting for a reply. */
   abandon(): void {
     this.#deps.calls.withdraw(this)
-    this.#reject?.(this.#grant.lost!)
+    this.#reject?.(this.#grant.handle.lost!)
   }
 
   withdrawUnlessAwaited(): void {
-    if (this.#promise !== null || this.#grant.renewal !== this) return
+    if (this.#promise !== null || this.#grant.renewals.inFlight !== this) return
     this.#deps.calls.withdraw(this)
-    this.#grant.renewal = null
+    this.#grant.renewals.ended()
   }
 
   override failed(error: LeaseholdError): void {
     const { clocks, session } = this.#deps
-    const grant = this.#grant
-    grant.renewal = null
-    grant.failures++
-    grant.renewalError = error
-    grant.notBeforeMs =
-      clocks.monotonicMs() + backoffMs(session.seed, grant.info.token | 0, grant.failures, RENEWAL_BACKOFF_MS_MAX)
+    const { info, renewals } = this.#grant
+    renewals.ended()
+    renewals.error = error
+    renewals.notBeforeMs =
+      clocks.monotonicMs() + backoffMs(session.seed, info.token | 0, ++renewals.failures, RENEWAL_BACKOFF_MS_MAX)
     this.#reject?.(error)
   }
 }
@@ -103,11 +103,12 @@ class RenewalCall extends Call implements PendingRenewal {
  * `onRenewed` is called only for a renewal that this call starts.
  */
 export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number, onRenewed?: () => void): PendingRenewal {
-  if (grant.renewal !== null) return grant.renewal
+  const { renewals } = grant
+  if (renewals.inFlight !== null) return renewals.inFlight
   const call = new RenewalCall(deps, grant, onRenewed)
-  grant.renewal = call
+  renewals.started(call)
   const nowMs = deps.clocks.monotonicMs()
-  const startMs = grant.failures === 0 ? 0 : Math.max(grant.notBeforeMs, nowMs)
+  const startMs = renewals.failures === 0 ? 0 : Math.max(renewals.notBeforeMs, nowMs)
   deps.calls.submit(call, nowMs + Math.min(deps.timeoutMs, leftMs), startMs)
   return call
 }
@@ -124,7 +125,7 @@ export async function claim(
   signal: AbortSignal | undefined,
 ): Promise<Grant> {
   const call = new RenewalCall(deps, grant)
-  grant.renewal = call
+  grant.renewals.started(call)
   const claimed = call.wait()
   deps.calls.submit(call, deps.clocks.monotonicMs() + withinMs)
   await unlessAborted(claimed, signal)

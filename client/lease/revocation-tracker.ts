@@ -7,7 +7,9 @@
 import { ERRORS, encodeRequest, LEASE_OPS, LIMITS, LOST, OK, OP, WORKER_OPS } from '@leasehold/protocol/core'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
-import { type Grant, workerArgs } from './grant.js'
+import type { Grant } from './grant.js'
+import { workerArgs } from './grant-info.js'
+import { isRenewable } from './grant-state.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
 export interface RevocationTrackerDeps extends RenewalDeps {
@@ -67,13 +69,13 @@ export class RevocationTracker {
       answered: (code, fields) => {
         done()
         if (isWorker) {
-          if (code === ERRORS.LEASE_LOST.wire) grant.markEndedOnCluster(LOST.decode(fields).reason)
+          if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster(LOST.decode(fields).reason)
           return
         }
         const lease = code === OK ? LEASE_OPS.get.reply.decode(fields).lease : null
         const held = lease?.token === grant.info.token && lease.state === 'held'
         // The grant has certainly ended, so this renewal cannot extend it. Its reply carries the reason.
-        if (!held && grant.lossReason === null) startRenewal(deps, grant, deps.timeoutMs)
+        if (!held && isRenewable(grant.state)) startRenewal(deps, grant, deps.timeoutMs)
       },
       failed: done,
     })

@@ -1,79 +1,107 @@
 /**
- * The requests with which one handle tries to transfer its grant.
- *
- * Invariant: the holder gets the grant back only if every attempt of every request was refused. The cluster does not
- * deduplicate transfers, so an attempt without a reply can still succeed after a later one has found no waiter.
+ * The requests that transfer one grant, which are sent one at a time. The cluster does not deduplicate them, so an attempt
+ * without a reply can still succeed after a later one has found no waiter.
  */
 
 import { ERRORS, LEASE_OPS } from '@leasehold/protocol/core'
-import { type LeaseholdError, LeaseLostError } from '../errors.js'
+import { abortedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import { grantError, type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
-import type { Grant } from './grant.js'
+import { Timeout, type TimerWheel } from '../time/timer-wheel.js'
+import { onAbort } from '../util/abort.js'
+import { currentContext } from '../util/context.js'
+import type { GrantInfo } from './grant-info.js'
+import type { RequestEvent } from './grant-state.js'
+import type { Handle } from './handle.js'
 
 /** No acquire was waiting under the recipient's name. */
-export interface Refusal<Handle> {
+export interface Refusal {
   readonly detail: string
-  /** Null if another attempt has ended the grant, or still may. */
-  readonly kept: Handle | null
+  /** The grant's handle once all transfers have ended. It is a new one only if every attempt was refused. */
+  readonly handle: Handle
 }
 
-export class Transfer<Handle> {
-  readonly #deps: RequestDeps
-  readonly #grant: Grant
-  readonly #keep: () => Handle
-  #inFlight = 0
-  #inDoubt = false
-  #kept: Handle | null = null
-  /** The refused requests, which wait for the outcome of the others. */
-  readonly #refused: (() => void)[] = []
+type TransferDeps = RequestDeps & { readonly wheel: TimerWheel }
 
-  /** `keep` is called at most once, and returns the holder's new handle. */
-  constructor(deps: RequestDeps, grant: Grant, keep: () => Handle) {
+interface Caller {
+  resolve(refusal: Refusal | null): void
+  reject(error: LeaseholdError): void
+}
+
+export class TransferQueue {
+  readonly #deps: TransferDeps
+  readonly #info: GrantInfo
+  readonly #onEnd: (event: RequestEvent) => void
+  /** Each function starts one transfer. */
+  readonly #queued: (() => void)[] = []
+  /** The refused transfers, which wait for the outcome of the others. */
+  readonly #refused: ((handle: Handle) => void)[] = []
+
+  /** `onEnd` is called once for each `sendNext`. */
+  constructor(deps: TransferDeps, info: GrantInfo, onEnd: (event: RequestEvent) => void) {
     this.#deps = deps
-    this.#grant = grant
-    this.#keep = keep
+    this.#info = info
+    this.#onEnd = onEnd
   }
 
-  /** Whether it accepts further requests, because the grant has neither ended nor been given back. */
-  get isOpen(): boolean {
-    return this.#kept === null && !this.#grant.endedOnCluster
-  }
-
-  /** Resolves with null if the grant was transferred. */
-  send(to: string, options: RequestOptions): Promise<Refusal<Handle> | null> {
-    const grant = this.#grant
-    const { name, token } = grant.info
-    this.#inFlight++
+  /** Resolves with null if the grant was transferred. The timeout and the signal also apply while it is queued. */
+  add(to: string, options: RequestOptions, place: 'first' | 'last'): Promise<Refusal | null> {
+    const { clocks, wheel } = this.#deps
+    const { signal, timeoutMs } = options
+    const context = currentContext()
+    const fromMs = clocks.monotonicMs()
     return new Promise((resolve, reject) => {
-      sendRequest(this.#deps, options, {
-        operation: LEASE_OPS.transfer,
-        args: { name, token, to },
-        ok: () => {
-          grant.endedOnCluster = true
-          resolve(null)
-          this.#requestEnded(false)
-        },
-        error: (code, fields, hasUnansweredAttempts) => {
-          const error = grantError(name, code, fields)
-          if (error instanceof LeaseLostError) {
-            grant.endedOnCluster = true
-            if (error.reason === 'revoked') grant.markFoundRevoked()
-          }
-          if (code !== ERRORS.NO_SUCH_WAITER.wire) reject(error)
-          else this.#refused.push(() => resolve({ detail: error.message, kept: this.#kept }))
-          this.#requestEnded(hasUnansweredAttempts)
-        },
-      }).catch((error: LeaseholdError) => {
+      let isWithdrawn = false
+      const stopWaiting = (): void => {
+        wheel.clear(timeout)
+        unsubscribe()
+      }
+      const withdraw = (error: LeaseholdError): void => {
+        isWithdrawn = true
+        stopWaiting()
         reject(error)
-        this.#requestEnded(error.executed !== 'no')
+      }
+      const detail = `cannot transfer ${this.#info.name}: an earlier transfer has had no reply for ${timeoutMs} ms`
+      const timeout = new Timeout(() => withdraw(new LeaseholdError('UNREACHABLE', detail, { executed: 'no' })))
+      const unsubscribe = onAbort(signal, () => withdraw(abortedError(signal!, 'no')))
+      wheel.start(timeout, timeoutMs)
+      this.#queued.splice(place === 'first' ? 0 : this.#queued.length, 0, () => {
+        stopWaiting()
+        const left = { ...options, timeoutMs: Math.max(1, timeoutMs - Math.floor(clocks.monotonicMs() - fromMs)) }
+        if (isWithdrawn) this.#onEnd({ type: 'failed', inDoubt: false })
+        else context.runInAsyncScope(() => this.#send(to, left, { resolve, reject }))
       })
     })
   }
 
-  #requestEnded(inDoubt: boolean): void {
-    this.#inDoubt ||= inDoubt
-    if (--this.#inFlight > 0 || this.#refused.length === 0) return
-    if (this.isOpen && !this.#inDoubt) this.#kept = this.#keep()
-    for (const resolve of this.#refused.splice(0)) resolve()
+  sendNext(): void {
+    this.#queued.shift()!()
+  }
+
+  /** Gives the callers of refused transfers their result. */
+  settle(handle: Handle): void {
+    for (const resolve of this.#refused.splice(0)) resolve(handle)
+  }
+
+  #send(to: string, options: RequestOptions, { resolve, reject }: Caller): void {
+    const { name, token } = this.#info
+    sendRequest(this.#deps, options, {
+      operation: LEASE_OPS.transfer,
+      args: { name, token, to },
+      ok: () => {
+        resolve(null)
+        this.#onEnd({ type: 'answered', reason: 'transferred' })
+      },
+      error: (code, fields, inDoubt) => {
+        const error = grantError(name, code, fields)
+        const isRefused = code === ERRORS.NO_SUCH_WAITER.wire
+        if (isRefused) this.#refused.push((handle) => resolve({ detail: error.message, handle }))
+        else reject(error)
+        if (error instanceof LeaseLostError) this.#onEnd({ type: 'answered', reason: error.reason })
+        else this.#onEnd({ type: isRefused ? 'refused' : 'failed', inDoubt })
+      },
+    }).catch((error: LeaseholdError) => {
+      reject(error)
+      this.#onEnd({ type: 'failed', inDoubt: error.executed !== 'no' })
+    })
   }
 }

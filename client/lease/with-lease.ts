@@ -1,18 +1,14 @@
-/** Runs work under one or more leases: gives it an abort signal, renews for `renewFor`, and warns of an expiry. */
+/** Runs work under one or more leases: gives it an abort signal, and renews for `renewFor`. */
 
-import { invalidArgument, type LeaseLostError } from '../errors.js'
+import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
-import type { ActiveWork, Task } from './active-work.js'
-import { lossAfterClose, warnIfExpiredAfterClose } from './after-close.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
-import { type Grant, wasLost } from './grant.js'
+import type { Grant, MainWork } from './grant.js'
+import { isDraining } from './grant-state.js'
 import { isAbortError, wasGivenUp } from './work-errors.js'
 
-const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
-
 export interface WorkDeps extends BoundedRenewalDeps {
-  readonly activeWork: ActiveWork
   readonly warn: (detail: string) => void
 }
 
@@ -21,6 +17,7 @@ export interface WorkOptions {
   readonly renewForMs: number | null
   /** The application's function, for `withLease()` and `lead()`. A handover aborts its signal before it waits for it. */
   readonly main?: object
+  readonly onLoss?: MainWork['onLoss']
 }
 
 /** Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once. */
@@ -32,7 +29,7 @@ export function checkWork(work: unknown, position = 'the third argument after na
 export async function runWork<T>(
   deps: WorkDeps,
   grants: readonly Grant[],
-  { signal: caller, renewForMs, main }: WorkOptions,
+  { signal: caller, renewForMs, main: source, onLoss }: WorkOptions,
   work: (signal: AbortSignal) => Promise<T> | T,
 ): Promise<T> {
   const stop = new AbortController()
@@ -46,17 +43,13 @@ export async function runWork<T>(
   }
   const frame = async (): Promise<T> => await work(stop.signal)
   const interrupt = (reason: Error): void => context.runInAsyncScope(() => lose(reason))
-  const task: Task = { main: main === undefined ? null : { frame, source: main, interrupt } }
+  const main = source === undefined ? null : { frame, source, interrupt, onLoss }
   for (const grant of grants) {
-    const ended = (): void =>
-      context.runInAsyncScope(() => {
-        warnIfExpired(deps, grant)
-        lose(grant.lost)
-      })
-    if (grant.addLossListener(ended)) cleanups.push(() => grant.removeLossListener(ended))
-    else lose(grant.lost)
-    deps.activeWork.enter(grant.info.token, task)
-    if (main !== undefined) grant.ending.followsMainWork = true
+    const { handle } = grant
+    const ended = (): void => interrupt(handle.lost!)
+    if (handle.addListener(ended)) cleanups.push(() => handle.removeListener(ended))
+    else lose(handle.lost)
+    grant.startWork(main)
     if (renewForMs === null) continue
     const renewal = new BoundedRenewal(deps, grant, renewForMs, lose)
     cleanups.push(() => renewal.stop())
@@ -70,15 +63,12 @@ export async function runWork<T>(
     const reason = isAbortError(error) ? error.cause : error
     if (!losses.includes(reason)) throw error
     // A signal has only its first reason, and a handover must not hide a later loss.
-    throw (wasGivenUp(reason) && grants.map(detectLoss).find(Boolean)) || reason
+    throw (wasGivenUp(reason) && grants.map((grant) => grant.findLoss()).find(Boolean)) || reason
   } finally {
     // Work that blocked the event loop ends before the timer of an expiry can fire.
-    for (const grant of grants) {
-      detectLoss(grant)
-      warnIfExpiredAfterClose(deps, grant)
-    }
+    for (const grant of grants) grant.expireIfDue()
     for (const cleanup of cleanups) cleanup()
-    for (const grant of grants) deps.activeWork.leave(grant.info.token, task)
+    for (const grant of grants) grant.endWork(main)
   }
 }
 
@@ -92,55 +82,16 @@ export async function afterDrains<T>(
   renewForMs: number,
   next: () => T | Promise<T>,
 ): Promise<T> {
-  const { activeWork } = deps
-  const findDraining = (): Grant | undefined => grants.find(({ info }) => activeWork.isDraining(info.token))
+  const findDraining = (): Grant | undefined => grants.find(({ state }) => isDraining(state))
   let draining = findDraining()
   if (draining === undefined) return await next()
   const renewals = renewForMs > 0 ? grants.map((grant) => new BoundedRenewal(deps, grant, renewForMs, () => {})) : []
-  for (; draining !== undefined; draining = findDraining()) await activeWork.drainEnded(draining.info.token)
+  for (; draining !== undefined; draining = findDraining()) await draining.drainEnded()
   for (const renewal of renewals) renewal.stop()
   return await next()
 }
 
-/** The error if the grant was lost before its holder gave it up. */
-function lossOf(grant: Grant): LeaseLostError | null {
-  if (wasLost(grant)) return grant.lost
-  const { kept } = grant.ending
-  return kept !== null && wasLost(kept) ? kept.lost : lossAfterClose(grant)
-}
-
-/** Like `lossOf`, but first records an expiry that no timer has noticed. */
-export function detectLoss(grant: Grant): LeaseLostError | null {
-  grant.remainingMs()
-  grant.ending.kept?.remainingMs()
-  grant.ending.standIn?.remainingMs()
-  return lossOf(grant)
-}
-
-/** Throws LeaseLostError if a grant was lost. */
+/** Throws LeaseLostError if a grant was lost. Does not check the clock. */
 export function throwIfLost(grants: readonly Grant[]): void {
-  for (const grant of grants) {
-    const lost = lossOf(grant)
-    if (lost !== null) throw lost
-  }
-}
-
-/** Work in flight watches only the grant that a failed transfer ended, so this warns of an expiry of the copy. */
-export function watchKept(deps: WorkDeps, kept: Grant): void {
-  const hasWork = (): boolean => deps.activeWork.tasksOf(kept.info.token).size > 0
-  const ended = (): void => {
-    if (hasWork()) warnIfExpired(deps, kept)
-  }
-  if (hasWork() && !kept.addLossListener(ended)) ended()
-}
-
-/** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */
-export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
-  const { lossReason, warned } = grant
-  if (lossReason === null || warned) return
-  // Work that renews by itself learns of a failed renewal from ensure(). Under renewFor, no call would throw it.
-  const help = grant.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
-  if (help === null) return
-  grant.warned = true
-  warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)
+  for (const { lossReport } of grants) if (lossReport !== null) throw lossReport.error
 }

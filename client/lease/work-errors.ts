@@ -2,13 +2,13 @@
 
 import { LeaseholdError, LeaseLostError } from '../errors.js'
 import { currentContext } from '../util/context.js'
+import { isVoluntary } from './grant-state.js'
 
 /** Also ends the search if causes form a cycle. */
 const CAUSES_MAX = 8
 
 /** Whether the lease ended by its holder's own release, transfer or handover, which is no loss. */
-export const wasGivenUp = (error: unknown): boolean =>
-  error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
+export const wasGivenUp = (error: unknown): boolean => error instanceof LeaseLostError && isVoluntary(error.reason)
 
 /** Node's timers and streams wrap a signal's reason in such an error. */
 export const isAbortError = (error: unknown): error is Error => (error as Error | null)?.name === 'AbortError'

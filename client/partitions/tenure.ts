@@ -57,8 +57,6 @@ export class Tenure<State> {
     this.#args = args
     this.#owner = owner
     this.#grant = Lease.grantOf(lease)
-    // A loss goes to `onError` instead.
-    this.#grant.warned = true
     this.#betweenCalls = renewUntilStopped(deps, this.#grant)
   }
 
@@ -91,12 +89,12 @@ export class Tenure<State> {
   /** Resolves after the release. Never rejects. */
   async run(): Promise<void> {
     const grants = [this.#grant]
+    // After a handover or `close()` has aborted the signal, the lease can still be lost.
+    const onLoss = (loss: LeaseLostError): void => this.#reportIfNew(loss)
     // The whole tenure is one piece of work, so that `close()` and `handover()` also wait for `cleanup`.
-    await runWork(this.#deps, grants, { renewForMs: null, main: this.#args.work }, async (lost) => {
+    await runWork(this.#deps, grants, { renewForMs: null, main: this.#args.work, onLoss }, async (lost) => {
       if (lost.aborted) this.#interrupt(lost.reason)
       onAbort(lost, () => this.#interrupt(lost.reason))
-      // After a handover has aborted that signal, the lease can still be lost.
-      this.#grant.addLossListener(() => this.#reportIfNew(this.#grant.lost))
       await this.#runRounds()
       await this.#cleanUp()
     })
@@ -107,7 +105,7 @@ export class Tenure<State> {
   }
 
   #reportIfNew(loss: LeaseLostError | null): void {
-    if (loss === null || wasGivenUp(loss) || this.#hasReportedLoss) return
+    if (loss === null || this.#hasReportedLoss) return
     this.#hasReportedLoss = true
     this.#owner.report(loss, this.partition)
   }
@@ -117,9 +115,10 @@ export class Tenure<State> {
     if (wasGivenUp(loss)) return
     this.#hasReportedLoss = true
     const { name, token } = this.lease
-    const timedOut = this.inCall && (loss.reason === 'expired' || this.#grant.stallHint !== null)
+    const isFromStalls = this.#grant.lossReport?.isFromStalls === true
+    const timedOut = this.inCall && (loss.reason === 'expired' || isFromStalls)
     if (timedOut) this.#owner.timedOut()
-    const unrenewed = timedOut && this.#args.renewForMs === null && this.#grant.stallHint === null
+    const unrenewed = timedOut && this.#args.renewForMs === null && !isFromStalls
     const detail = `the partition expired while its work was running. Unless the work hangs, set renewFor to the longest that a round may take`
     const error = unrenewed ? new LeaseLostError(name, token, 'expired', 'yes', detail) : loss
     this.#owner.report(error, this.partition)

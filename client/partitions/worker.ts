@@ -5,7 +5,8 @@
 
 import { closedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
-import { DISPOSE_MS, type Lease } from '../lease/lease.js'
+import type { Lease } from '../lease/lease.js'
+import { DISPOSE_MS } from '../lease/release.js'
 import { ErrorReporter } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'

@@ -16,7 +16,7 @@ import {
   type WorkerExit,
 } from '@leasehold/protocol'
 import { checked, closedError, invalidArgument, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
-import { DISPOSE_MS } from '../lease/lease.js'
+import { DISPOSE_MS } from '../lease/release.js'
 import { ErrorReporter, isCausedByAbort } from '../lease/work-errors.js'
 import { grantError, ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
@@ -219,7 +219,7 @@ export class WorkerLoop {
   async #yieldIfBlocked(): Promise<void> {
     const { turns } = this.#target.deps()
     const grant = PoolWorker.grantOf(this.#worker!)
-    if (turns.isBlocked(grant)) await turns.pause(grant.remainingMs())
+    if (turns.isBlocked(grant)) await turns.pause(grant.handle.remainingMs())
   }
 
   /** Runs beside the rounds, so that neither delays the other. Calls `checked` after each check and at the end. */

@@ -18,8 +18,7 @@ import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors
 import type { EventLoopTurns } from '../lease/event-loop-turns.js'
 import { Grant, type GrantDeps } from '../lease/grant.js'
 import type { GrantTable } from '../lease/grant-table.js'
-import { DISPOSE_MS } from '../lease/lease.js'
-import { type ReleaseDeps, releaseGrant } from '../lease/release.js'
+import { DISPOSE_MS } from '../lease/release.js'
 import { claim, startRenewal } from '../lease/renewals.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
@@ -41,7 +40,7 @@ const LEAVE_OPTIONS: KnownOptions<LeaveOptions> = { ...WAIT_OPTIONS, keepPlace: 
 /** The minimum time between attempts to join under an id that is taken. */
 const RETRY_MS_MIN = 100
 
-export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDeps {
+export interface PoolWorkerDeps extends RpcDeps, GrantDeps, SleepDeps {
   readonly connections: GrantDeps['connections'] & RevisionDeps['connections']
   /** The client's name. */
   readonly name: string
@@ -66,7 +65,6 @@ export class PoolWorker implements AsyncDisposable {
     this.#deps = deps
     this.#grant = grant
     this.zone = zone
-    deps.grants.add(grant)
   }
 
   /** Internal. */
@@ -92,12 +90,12 @@ export class PoolWorker implements AsyncDisposable {
   }
   /** Why the membership ended, or null if no end has been noticed yet. Reading it does not check the clock. */
   get lost(): LossReason | null {
-    return this.#grant.lossReason
+    return this.#grant.handle.lossReason
   }
 
   /** Whole milliseconds until the worker is lost unless it checks in, or 0 once it is. No I/O; never throws. */
   remainingMs(): number {
-    return this.#grant.remainingMs()
+    return this.#grant.handle.remainingMs()
   }
 
   /**
@@ -108,9 +106,9 @@ export class PoolWorker implements AsyncDisposable {
    */
   checkIn(): void {
     const grant = this.#grant
-    const leftMs = grant.remainingMs()
-    if (grant.lost !== null) throw grant.lost
-    if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
+    const leftMs = grant.handle.remainingMs()
+    if (leftMs === 0) throw grant.handle.lost
+    if (leftMs < grant.info.ttlMs / 2 && grant.renewals.inFlight === null) startRenewal(this.#deps, grant, leftMs)
   }
 
   /**
@@ -132,7 +130,7 @@ export class PoolWorker implements AsyncDisposable {
    * pool is deleted. Its reason is the `LeaseLostError`.
    */
   lostSignal(): AbortSignal {
-    return this.#grant.sharedLossSignal()
+    return this.#grant.handle.sharedLossSignal()
   }
 
   /**
@@ -150,11 +148,8 @@ export class PoolWorker implements AsyncDisposable {
     const { signal } = options
     if (signal?.aborted) throw abortedError(signal, 'no')
     const callOptions = parseCallOptions(this.#deps, 'leave', options, LEAVE_OPTIONS)
-    const grant = this.#grant
     this.#keepPlace ??= checked(() => checkBoolean(options.keepPlace ?? false, 'keepPlace'))
-    if (grant.endedOnCluster && grant.release === null) return false
-    this.#deps.grants.markReleased(grant)
-    const request = releaseGrant(this.#deps, grant, callOptions, { keepPlace: this.#keepPlace })
+    const request = this.#grant.release(callOptions, { keepPlace: this.#keepPlace })
     return (await (this.#keepPlace ? needingUpgrade(this.#deps, 'keepPlace', request) : request)) === null
   }
 
@@ -167,17 +162,16 @@ export class PoolWorker implements AsyncDisposable {
     if (this.#keepPlace !== null) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
     // A lost worker is left to expire. Otherwise, after an outage, a whole fleet would leave its shards just before it
     // joins again.
-    else if (this.#grant.remainingMs() > 0) await this.#dispose().catch(() => {})
+    else if (this.#grant.handle.remainingMs() > 0) await this.#dispose().catch(() => {})
   }
 
   async #dispose(): Promise<void> {
     const untilMs = this.#deps.clocks.monotonicMs() + DISPOSE_MS
-    this.#deps.grants.markReleased(this.#grant)
     try {
-      await releaseGrant(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, { disposed: true })
+      await this.#grant.release({ timeoutMs: DISPOSE_MS }, { disposed: true })
     } catch (error) {
       if (!isUnsupported(error)) throw error
-      await releaseGrant(this.#deps, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
+      await this.#grant.release({ timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
     }
   }
 }
@@ -207,9 +201,9 @@ export async function joinPool(
   for (;;) {
     const joining = joinOrTakeOver(deps, { ...args, exit }, joined.get(id)).then((grant) => {
       joined.set(id, grant)
-      return new PoolWorker(deps, grant, args.zone)
+      return new PoolWorker(deps, grant.register(), args.zone)
     })
-    void deps.grants.track('join', joining)
+    deps.grants.track('join', joining)
     try {
       return await joining
     } catch (error) {
@@ -228,7 +222,7 @@ async function joinOrTakeOver(deps: PoolWorkerDeps, args: JoinArgs, previous: Gr
   try {
     return await join(deps, args, undefined)
   } catch (held) {
-    const endedOnlyLocally = () => previous?.endedOnCluster === false && previous.remainingMs() === 0
+    const endedOnlyLocally = () => previous?.handle.remainingMs() === 0 && previous.state.grant !== 'gone'
     if (!(held instanceof LeaseHeldError) || !endedOnlyLocally()) throw held
     return join(deps, args, previous!.info.token).catch((error: unknown) => {
       throw isUnsupported(error) ? held : error

@@ -95,6 +95,8 @@ export abstract class Call extends Deadline {
   endsOn?(code: ErrorCode): boolean
   /** Whether `close()` needs this call, so that it may complete like a release. */
   isCleanup?(): boolean
+  /** Whether it waits without a time limit, so that `close({ drain })` must not wait for it. */
+  isUnlimited?(): boolean
   /** Receives the result of an earlier attempt while others are unresolved. If it returns true, the call goes on. */
   awaitsLaterAttempt?(code: number, fields: readonly unknown[]): boolean
   /** How much longer the request may wait in a queue on the cluster. */

@@ -179,6 +179,12 @@ export class PendingCalls implements CallTable {
     return false
   }
 
+  /** Whether the application awaits the reply to a call that has a time limit. */
+  get hasAwaitedCalls(): boolean {
+    for (const call of this.#byId.values()) if (call.keepAlive && !call.isUnlimited?.()) return true
+    return false
+  }
+
   /** Whether a subscription is open, or a request is queued on the cluster. */
   get attached(): boolean {
     return this.#reserved.size > 0 || this.awaitsPush

@@ -47,15 +47,15 @@ export const clientMutants: readonly Mutant[] = [
   {
     name: 'client: a transfer is sent while the lease is still held locally',
     violates: 'the holder gives up the lease before it sends a transfer',
-    find: "grant.lose('transferred')\nstandIn?.lose('transferred')",
-    replace: "standIn?.lose('transferred')",
+    find: "giveUpHandle(s, 'transferred')\ns.queuedTransfers++",
+    replace: 's.queuedTransfers++',
     tests: ['test/client/lease/lead.test.ts'],
   },
   {
     name: 'client: a handover does not wait for work in flight',
     violates: 'the successor starts after the predecessor has stopped',
-    find: 'if (drain.tasks.size === 0) this.#end(token, drain)',
-    replace: 'if (drain.tasks.size >= 0) this.#end(token, drain)',
+    find: "s.main !== 'running' && s.others === 0",
+    replace: "s.main !== 'running' && s.others >= 0",
     tests: ['test/client/lease/lead.test.ts'],
   },
   {

@@ -5,6 +5,7 @@ import { checkerMutants } from './checkers.js'
 import { clientMutants } from './client.js'
 import { clusterMutants } from './cluster.js'
 import { etcdMutants } from './etcd.js'
+import { grantStateMutants } from './grant-state.js'
 import { machineMutants } from './machine.js'
 import type { Mutant } from './mutant.js'
 import { partitionMutants } from './partitions.js'
@@ -20,6 +21,7 @@ export const mutants: readonly Mutant[] = [
   ...allowanceMutants,
   ...checkerMutants,
   ...clientMutants,
+  ...grantStateMutants,
   ...partitionMutants,
   ...clusterMutants,
   ...etcdMutants,

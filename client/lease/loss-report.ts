@@ -1,0 +1,68 @@
+/** Explains the loss of a grant: the error for its holder, and the warning if work was running. */
+
+import type { LossReason } from '@leasehold/protocol/core'
+import { LeaseLostError, lossMessage } from '../errors.js'
+import type { GrantInfo } from './grant-info.js'
+import type { GrantState } from './grant-state.js'
+import type { RenewalStatus } from './renewal-status.js'
+
+/** Stalls are named as the cause of an expiry if they took this much of the TTL. */
+const STALLED_SHARE = 1 / 3
+
+const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
+const KEPT_UNRENEWED = 'A failed transfer stops renewal: call kept.ensure(), or continue in kept.run() with renewFor'
+
+/** The stalls of the event loop since the last renewal. */
+interface Stalls {
+  readonly totalMs: number
+  readonly longestMs: number
+}
+
+/** Created at the moment of the loss, while its causes can still be seen. */
+export class LossReport {
+  /** Whether stalls of the event loop caused the loss. */
+  readonly isFromStalls: boolean
+  readonly isExpiryAfterClose: boolean
+  /** Null if there is nothing to advise. Work that renews by itself learns of a failed renewal from `ensure()`. */
+  readonly warning: string | null
+  readonly #createError: () => LeaseLostError
+  #error: LeaseLostError | null = null
+
+  constructor(info: GrantInfo, state: GrantState, renewals: RenewalStatus, stalls: Stalls) {
+    const { name, token } = info
+    const reason = state.loss!
+    const ranOut = reason === 'expired' || reason === 'unreachable'
+    const stallHint = ranOut ? explainStalls(reason, info.ttlMs, renewals, stalls) : null
+    const keptHint = reason === 'expired' && state.generation > 0 ? KEPT_UNRENEWED : null
+    const hint = stallHint ?? renewals.renewer?.explain(reason) ?? keptHint
+    let message = lossMessage(name, token, reason, hint)
+    this.isExpiryAfterClose = ranOut && state.intent !== 'hold'
+    if (this.isExpiryAfterClose) {
+      message = `lease ${name} expired after close(), so another holder may overlap with its work. Stop the work on its signal, or give it more time with close({ drain })`
+      this.warning = message
+    } else {
+      const advice = hint ?? (reason === 'expired' ? UNRENEWED : null)
+      const overlap = `lease ${name} expired while its work was still running, so another holder may overlap`
+      this.warning = advice === null ? null : `${overlap}. ${advice}`
+    }
+    this.isFromStalls = stallHint !== null
+    this.#createError = () => new LeaseLostError(name, token, reason, 'yes', message)
+  }
+
+  /** Always the same object. It is created lazily, so that its stack shows a caller and not a timer. */
+  get error(): LeaseLostError {
+    this.#error ??= this.#createError()
+    return this.#error
+  }
+}
+
+function explainStalls(reason: LossReason, ttlMs: number, renewals: RenewalStatus, stalls: Stalls): string | null {
+  const { totalMs, longestMs } = stalls
+  const { renewer, error } = renewals
+  if (totalMs === 0 || totalMs < ttlMs * STALLED_SHARE) return null
+  const blocked = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
+  const advice = `keep synchronous steps under ${Math.floor(ttlMs / 20)} ms (a twentieth of ttl) and await ensure() between them, or use a worker thread`
+  // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
+  if (renewer !== null && renewer.leftMs() <= 0) return `${renewer.explain(reason)}. ${blocked}: ${advice}`
+  return `${blocked}: ${advice}${error === null ? '' : `. The last renewal failed: ${error.message}`}`
+}
