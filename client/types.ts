@@ -7,7 +7,10 @@ import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protoco
 
 /** Options of `createClient()` and `createLeaseClient()`. */
 export interface ClientOptions {
-  /** The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'`. */
+  /**
+   * The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'`. Behind a proxy, an address may have a path
+   * prefix, as in `'https://example.com/leasehold'`.
+   */
   readonly endpoints: readonly string[]
   /**
    * The client's name. If authentication is disabled, it is the principal of the client's requests, in the history and

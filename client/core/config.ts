@@ -15,11 +15,12 @@ import { parseCriticality } from '../rpc/call-options.js'
 import { DEFAULT_RETRIES, NO_RETRIES, type RetryPolicy } from '../rpc/retry-budget.js'
 import { checkDrift } from '../time/validity.js'
 import { credentialFileReader } from '../transport/credential.js'
+import { baseUrlOf } from '../transport/endpoints.js'
 import type { ClientOptions, RetryOptions, TlsOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS, rejectUnknownOptions } from '../util/unknown-options.js'
 
 export interface Config {
-  /** Origins, without a path. */
+  /** Each is an origin and any path prefix, without a trailing slash. */
   readonly endpoints: readonly string[]
   readonly name: string
   /** If null, the holder name is derived from the client's name and the session id. */
@@ -171,8 +172,12 @@ function checkEndpoint(endpoint: unknown, field: string): string {
   const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
   const url = URL.canParse(text) ? new URL(text) : null
   const http = url !== null && (url.protocol === 'http:' || url.protocol === 'https:')
-  if (http && url.pathname === '/' && url.search + url.hash + url.username + url.password === '') return url.origin
-  throw invalidArgument(`${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`)
+  // Two slashes within the path are most likely a second URL, from a list that was not split.
+  if (http && url.search + url.hash + url.username + url.password === '' && !/\/\/[^/]/.test(url.pathname))
+    return baseUrlOf(url)
+  throw invalidArgument(
+    `${field} must be one address such as 'http://127.0.0.1:7420' or 'https://example.com/leasehold', without query or password`,
+  )
 }
 
 /** The host name, reduced to the characters and length that a name allows. */

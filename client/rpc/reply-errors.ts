@@ -1,15 +1,17 @@
 /** Classifies error replies by whether the request was executed, and builds the error of a call without a result. */
 
-import type { ErrorCode } from '@leasehold/protocol/core'
+import { ERRORS, type ErrorCode } from '@leasehold/protocol/core'
 import { type Executed, LeaseholdError, NeverAdmittedError, overloadedError } from '../errors.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Call, Rejection } from './call.js'
 
-function rejectionError(rejection: Rejection, executed: Executed): LeaseholdError {
+function rejectionError(rejection: Rejection, executed: Executed, connections: ConnectionManager): LeaseholdError {
   const { code, detail: original, retryAfterMs, cost, most } = rejection
   // The member's message describes only one attempt.
-  const detail =
+  const reason =
     executed === 'unknown' ? original.replace(/nothing was \w+$/, 'another attempt may have been executed') : original
+  // Another member might have served the request, had its endpoint worked.
+  const detail = ERRORS[code].retryable ? connections.withMisconfigurations(reason) : reason
   if (code === 'OVERLOADED') return overloadedError(detail, { executed, retryAfterMs })
   if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof most === 'number') {
     return new NeverAdmittedError(detail, cost, most)
@@ -22,8 +24,10 @@ export function noReplyError(
   { executed, rejection }: Pick<Call, 'executed' | 'rejection'>,
   connections: ConnectionManager,
 ): LeaseholdError {
-  if (rejection !== null) return rejectionError(rejection, executed)
-  const reason = connections.open ? `${connections.endpoint} did not answer in time` : connections.disconnectReason
+  if (rejection !== null) return rejectionError(rejection, executed, connections)
+  const reason = connections.open
+    ? connections.withMisconfigurations(`${connections.endpoint} did not answer in time`)
+    : connections.disconnectReason
   return new LeaseholdError('UNREACHABLE', `No member could be reached in time: ${reason}`, { executed })
 }
 

@@ -218,10 +218,15 @@ export class ConnectionManager {
 
   /** A human-readable reason why there is no connection. */
   get disconnectReason(): string {
-    return (
+    return this.withMisconfigurations(
       this.#lastFailure ??
-      (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not completed the handshake yet`)
+        (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not completed the handshake yet`),
     )
+  }
+
+  /** Adds what is wrong with other endpoints, such as a proxy's 403, which the latest failure would otherwise hide. */
+  withMisconfigurations(reason: string): string {
+    return [...new Set([reason, ...this.#deps.endpoints.misconfigurations(this.#nowMs())])].join('. Also, ')
   }
 
   /** Why there is no connection, if that is because the cluster refuses this client. Null in an outage. */

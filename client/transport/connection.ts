@@ -133,7 +133,8 @@ export class Connection {
       refused: (code, detail) => {
         if (this.#state === 'dialing') this.#refused(code, `${endpoint.url}: ${detail}`)
       },
-      ended: (reason) => (this.#adopter === null ? this.#ended(reason) : this.#adopter.ended(reason)),
+      ended: (reason, isMisconfigured) =>
+        this.#adopter === null ? this.#ended(reason, isMisconfigured) : this.#adopter.ended(reason),
     })
   }
 
@@ -292,6 +293,7 @@ export class Connection {
     this.#timer.cancel()
     this.#state = 'open'
     this.endpoint.timedOut = false
+    this.endpoint.misconfiguration = null
     this.#recordAnswer()
     this.#owner.welcomed(this, welcome)
   }
@@ -313,13 +315,14 @@ export class Connection {
     this.#socket.terminate()
   }
 
-  #ended(reason: string): void {
+  #ended(reason: string, isMisconfigured = false): void {
     if (this.#state === 'closed') return
     const closing = this.#state === 'closing'
     this.#state = 'closed'
     this.#timer.cancel()
     this.#onClosed?.()
     this.endpoint.refusal = this.#refusal
+    this.endpoint.misconfiguration = isMisconfigured ? reason : null
     if (!closing) this.#owner.ended(this, reason)
   }
 }

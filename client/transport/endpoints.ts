@@ -9,9 +9,11 @@ import { jitter } from '../util/backoff.js'
 
 /** An endpoint that failed is tried last for this long. */
 const FAILED_MS = 10_000
+/** How long errors mention a misconfigured endpoint that is not dialed again, and how many such endpoints they list. */
+const MISCONFIGURED = { forMs: 60_000, listedMax: 3 } as const
 
 export interface Endpoint {
-  /** An origin, without a path. */
+  /** An origin and any path prefix, without a trailing slash. */
   readonly url: string
   /** When it last failed, on the monotonic clock. */
   failedMs: number
@@ -21,6 +23,8 @@ export interface Endpoint {
   wrongCluster: boolean
   /** Set if the last connection there was refused, and no handshake has succeeded anywhere since. */
   refusal: Refusal | null
+  /** Set if the last dial there showed a mistake in the endpoint or a proxy. It affects only the text of errors. */
+  misconfiguration: string | null
 }
 
 /** A member's rejection of this client that a retry would not change, such as that of a bad credential. */
@@ -45,6 +49,7 @@ export class Endpoints {
       timedOut: false,
       wrongCluster: false,
       refusal: null,
+      misconfiguration: null,
     }))
   }
 
@@ -55,6 +60,12 @@ export class Endpoints {
   /** Whether every endpoint belongs to another cluster. */
   get allInWrongCluster(): boolean {
     return this.all.every((endpoint) => endpoint.wrongCluster)
+  }
+
+  /** The mistakes in endpoints or proxies that recent dials showed. */
+  misconfigurations(nowMs: number): string[] {
+    const recent = this.all.filter(({ failedMs }) => nowMs - failedMs < MISCONFIGURED.forMs)
+    return recent.flatMap(({ misconfiguration }) => misconfiguration ?? []).slice(0, MISCONFIGURED.listedMax)
   }
 
   /** Returns the endpoint to dial now. Avoids `except` unless it is the only one. */
@@ -85,10 +96,12 @@ export class Endpoints {
     this.#hinted = this.find(url)
   }
 
-  /** The configured endpoint with this address, or null. */
+  /** The configured endpoint with this address, or else the one with its origin and no path prefix, or null. */
   find(url: string | null): Endpoint | null {
-    const origin = url !== null && URL.canParse(url) ? new URL(url).origin : null
-    return this.all.find((endpoint) => endpoint.url === origin) ?? null
+    if (url === null || !URL.canParse(url)) return null
+    const parsed = new URL(url)
+    const at = (address: string) => this.all.find((endpoint) => endpoint.url === address)
+    return at(baseUrlOf(parsed)) ?? at(parsed.origin) ?? null
   }
 
   /** Whether the endpoint belongs to this cluster, and has not failed recently. */
@@ -96,6 +109,9 @@ export class Endpoints {
     return !endpoint.wrongCluster && nowMs - endpoint.failedMs >= FAILED_MS
   }
 }
+
+/** The form in which endpoints are kept and compared. Members behind one proxy may differ only in their path prefix. */
+export const baseUrlOf = ({ origin, pathname }: URL): string => origin + pathname.replace(/\/+$/, '')
 
 /** Hashes a name to a seed with FNV-1a. */
 export function seedOf(name: string): number {

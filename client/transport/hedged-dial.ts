@@ -38,10 +38,10 @@ export function hedgedDial(dial: Dial, stalls: StallMeter): Dial {
         refused: (code, detail) => responded() && events.refused?.(code, detail),
         message: (bytes) => socket === current && events.message(bytes),
         pong: () => socket === current && events.pong(),
-        ended: (reason) => {
+        ended: (reason, isMisconfigured) => {
           if (socket !== current) return
           stopHedging()
-          events.ended(reason)
+          events.ended(reason, isMisconfigured)
         },
       }
       const socket = dial(endpoint, filtered)

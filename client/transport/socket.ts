@@ -17,8 +17,10 @@ import {
   REVISION_HEADER,
 } from '@leasehold/protocol/core'
 import { coalescingLookup, RotatingLookup } from './dns-lookup.js'
+import { baseUrlOf } from './endpoints.js'
 import { removeRequireShim } from './require-shim.js'
 import { explainTlsError, type TlsContext } from './tls-context.js'
+import { describeResponse, explainMisconfiguration, SESSION_PATH, type UpgradeResponse } from './upgrade-errors.js'
 import { WebSocket } from './ws.cjs'
 
 removeRequireShim()
@@ -39,8 +41,8 @@ export interface SocketEvents {
   pong(): void
   /** The member rejected the client's credential. `ended` follows. */
   refused?(code: ErrorCode, detail: string): void
-  /** Called exactly once, as the last event. */
-  ended(reason: string): void
+  /** Called exactly once, as the last event. `isMisconfigured` if the reason is a mistake in the endpoint or a proxy. */
+  ended(reason: string, isMisconfigured?: boolean): void
 }
 
 /** A message-oriented connection to a member. */
@@ -59,7 +61,10 @@ export interface Socket {
   receivedBytes?(): number
 }
 
-/** Starts connecting to a member. Must not throw, and must not deliver an event before it returns. */
+/**
+ * Starts connecting to a member. `endpoint` may have a path prefix. Must not throw, and must not deliver an event before
+ * it returns.
+ */
 export type Dial = (endpoint: string, events: SocketEvents, tls?: TlsContext) => Socket
 
 const CLOSE_MS = 1_000
@@ -69,7 +74,6 @@ const ADDRESS_MS = 250
 const RESPONSE_CHARS_MAX = 4_096
 /** Errors that redialing would not fix. */
 const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
-const SESSION_PATH = '/v1/session'
 
 interface RawSocket {
   readonly bytesRead: number
@@ -110,12 +114,13 @@ function socketOptions(url: URL, addresses: RotatingLookup, tls: TlsContext | un
 }
 
 function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, tls?: TlsContext): Socket {
-  const url = new URL(SESSION_PATH, endpoint)
+  const url = new URL(baseUrlOf(new URL(endpoint)) + SESSION_PATH)
   let raw: RawSocket | null = null
   let keepAlive = false
   let reason = 'closed'
   /** The member gave the reason, which a later socket error must not overwrite. */
   let reasonFromServer = false
+  let isMisconfigured = false
   let closesHere = false
   let hasEnded = false
   const hold = (on: boolean) => {
@@ -142,7 +147,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     if (hasEnded) return
     hasEnded = true
     hold(false)
-    events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`)
+    events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`, isMisconfigured)
   }
   // ws reports the member's close, and its code, only after two more event-loop iterations, which a busy process cannot spare.
   const endIfClosing = (): void => {
@@ -164,10 +169,14 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
       reason = explainTlsError(error) ?? (error.message || String((error as { code?: unknown }).code ?? error.name))
   })
   ws.on('unexpected-response', (_request, response) => {
-    readErrorResponse(response, (code, detail) => {
-      if (code !== null && AUTH_ERRORS.has(code)) events.refused?.(code, detail)
+    readErrorResponse(response, (rejection) => {
+      const { code } = rejection
+      const answer = describeResponse(url, rejection)
+      if (code !== null && AUTH_ERRORS.has(code)) events.refused?.(code, answer)
       ws.terminate()
-      reason = detail
+      const misconfiguration = explainMisconfiguration(url, rejection)
+      isMisconfigured = misconfiguration !== null
+      reason = misconfiguration ?? answer
       reasonFromServer = true
     })
   })
@@ -190,7 +199,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
 }
 
 /** Reads the response to a rejected upgrade, usually a problem document. Calls `done` once. */
-function readErrorResponse(response: IncomingMessage, done: (code: ErrorCode | null, detail: string) => void): void {
+function readErrorResponse(response: IncomingMessage, done: (response: UpgradeResponse) => void): void {
   let text = ''
   response.setEncoding('utf8')
   response.on('data', (chunk: string) => {
@@ -198,13 +207,14 @@ function readErrorResponse(response: IncomingMessage, done: (code: ErrorCode | n
   })
   response.on('error', () => {})
   response.once('close', () => {
-    const { code, detail = text.trim() } = parseProblem(text)
-    const known = code !== undefined && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null
-    done(known, `the server answered ${response.statusCode}${detail === '' ? '' : `: ${detail}`}`)
+    const { code, detail } = parseProblem(text)
+    const known = typeof code === 'string' && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null
+    const { statusCode: status = 0, headers } = response
+    done({ status, location: headers.location, code: known, detail: typeof detail === 'string' ? detail : text.trim() })
   })
 }
 
-function parseProblem(text: string): { readonly code?: string; readonly detail?: string } {
+function parseProblem(text: string): { readonly code?: unknown; readonly detail?: unknown } {
   try {
     return JSON.parse(text) ?? {}
   } catch {

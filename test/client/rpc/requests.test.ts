@@ -379,7 +379,7 @@ t.test('invalid arguments are rejected before anything is sent', async (t) => {
   }
   for (const [name, options] of Object.entries({
     'no endpoints': { endpoints: [] },
-    'an endpoint with a path': { endpoints: ['http://a/b'] },
+    'an endpoint with a query': { endpoints: ['http://a/b?c'] },
     'an endpoint of another scheme': { endpoints: ['ftp://a'] },
     'drift too small': { drift: 0.001 },
     'drift NaN': { drift: Number.NaN },
