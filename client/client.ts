@@ -54,7 +54,7 @@ import { needingUpgrade } from './rpc/older-member.js'
 import { nullIf, sendRequest } from './rpc/request.js'
 import type { ClientStats } from './stats/types.js'
 import type {
-  ClientOptions,
+  CreateClientOptions,
   GetOptions,
   HistoryOptions,
   HistoryPage,
@@ -561,8 +561,11 @@ function assembleWithStreams(setup: Setup): ClientCore {
  * Creates a client. It opens no connection and starts no timer until it is first used, and keeps the process alive only
  * while a caller is waiting for something.
  *
- * @param environment - Replaces clocks, sockets and randomness, for tests and simulations.
- * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option is invalid or misspelled, or a file cannot be read.
+ * @param options - Without `endpoints`, the address, credential and TLS files come from `LEASEHOLD_URL` and the CLI's other
+ * environment variables. See {@link CreateClientOptions.endpoints}.
+ * @param environment - Replaces clocks, sockets, randomness and environment variables, for tests and simulations.
+ * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option or a variable is invalid, an option is misspelled, or a
+ * file cannot be read.
  * @example
  * ```ts
  * const client = createClient({ endpoints: ['http://127.0.0.1:7420'], name: 'billing' })
@@ -570,6 +573,6 @@ function assembleWithStreams(setup: Setup): ClientCore {
  * await client.close()
  * ```
  */
-export function createClient(options: ClientOptions, environment: Environment = systemEnvironment): Client {
+export function createClient(options: CreateClientOptions = {}, environment: Environment = systemEnvironment): Client {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

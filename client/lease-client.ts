@@ -20,8 +20,8 @@ import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
 import type {
   AcquireOptions,
-  ClientOptions,
   CloseOptions,
+  CreateClientOptions,
   TryAcquireOptions,
   WaitOptions,
   WithLeaseOptions,
@@ -295,8 +295,11 @@ export class LeaseClient implements AsyncDisposable {
  * Creates a client that only holds leases. Imported from the `/lease` entry point, it loads no code for quotas, pools
  * or watches. It opens no connection and starts no timer until it is first used.
  *
- * @param environment - Replaces clocks, sockets and randomness, for tests and simulations.
- * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option is invalid or misspelled, or a file cannot be read.
+ * @param options - Without `endpoints`, the address, credential and TLS files come from `LEASEHOLD_URL` and the CLI's other
+ * environment variables. See {@link CreateClientOptions.endpoints}.
+ * @param environment - Replaces clocks, sockets, randomness and environment variables, for tests and simulations.
+ * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option or a variable is invalid, an option is misspelled, or a
+ * file cannot be read.
  * @example
  * ```ts
  * const client = createLeaseClient({ endpoints: ['http://127.0.0.1:7420'], name: 'reports' })
@@ -304,6 +307,9 @@ export class LeaseClient implements AsyncDisposable {
  * await client.close()
  * ```
  */
-export function createLeaseClient(options: ClientOptions, environment: Environment = systemEnvironment): LeaseClient {
+export function createLeaseClient(
+  options: CreateClientOptions = {},
+  environment: Environment = systemEnvironment,
+): LeaseClient {
   return new LeaseClient(assemble(prepare(options, environment)))
 }

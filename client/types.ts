@@ -6,6 +6,20 @@
 import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protocol'
 
 /** Options of `createClient()` and `createLeaseClient()`. */
+export interface CreateClientOptions extends Omit<ClientOptions, 'endpoints'> {
+  /**
+   * The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'` or `'https://example.com/leasehold'`.
+   *
+   * Without this option, the client reads the CLI's environment variables for the options that are not given:
+   * `LEASEHOLD_URL`, `LEASEHOLD_CLIENT`, `LEASEHOLD_CREDENTIAL_FILE` or else `LEASEHOLD_CREDENTIAL`, `LEASEHOLD_CA`,
+   * `LEASEHOLD_CERT`, `LEASEHOLD_CERT_KEY` and `LEASEHOLD_TLS_SERVER_NAME`. With it, the client reads none of them.
+   * An explicit `undefined` requires `LEASEHOLD_URL`.
+   * @defaultValue the comma-separated `LEASEHOLD_URL`, or else `['http://127.0.0.1:7420']`
+   */
+  readonly endpoints?: readonly string[] | undefined
+}
+
+/** The options of a client with explicit endpoints. It reads no environment variable. */
 export interface ClientOptions {
   /**
    * The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'`. Behind a proxy, an address may have a path

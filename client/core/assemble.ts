@@ -4,7 +4,7 @@
  */
 
 import { deliverPush, type Hello, type LossReason, type PushHandlers } from '@leasehold/protocol/core'
-import type { LeaseholdError } from '../errors.js'
+import { checked, type LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { AcquireCancellations } from '../lease/acquire-cancellation.js'
 import { EventLoopTurns } from '../lease/event-loop-turns.js'
@@ -26,9 +26,10 @@ import { AuthRetryWindow } from '../transport/credential.js'
 import { Endpoints, seedOf } from '../transport/endpoints.js'
 import type { Dial } from '../transport/socket.js'
 import { TlsContext } from '../transport/tls-context.js'
-import type { ClientOptions } from '../types.js'
+import type { CreateClientOptions } from '../types.js'
 import { type Config, checkOptions } from './config.js'
 import type { Environment } from './environment.js'
+import { withVariables } from './variables.js'
 
 /** Receives what members send for watches, quotas and pools. */
 export interface Streams {
@@ -60,12 +61,13 @@ export interface Setup {
 }
 
 /** Validates the options, and loads the credential and TLS files. Throws INVALID_ARGUMENT. */
-export function prepare(options: ClientOptions, environment: Environment): Setup {
+export function prepare(given: CreateClientOptions, environment: Environment): Setup {
   const warn = (detail: string) => environment.warn?.(detail)
-  const config = checkOptions(options, warn)
+  const { options, labels } = checked(() => withVariables(given, environment))
+  const config = checkOptions(options, labels, warn)
   const stats = new StatsRecorder(config.name, environment.clocks, environment.channels)
   if (config.tls === null) return { config, environment, stats, warn }
-  const tls = new TlsContext(config.tls, warn, () => environment.clocks.monotonicMs())
+  const tls = new TlsContext(config.tls, warn, () => environment.clocks.monotonicMs(), labels)
   const dial: Dial = (endpoint, events) => environment.dial(endpoint, events, tls)
   return { config, environment: { ...environment, dial }, stats, warn }
 }

@@ -1,4 +1,4 @@
-/** Validates `ClientOptions` and fills in the defaults. No other module reads those options. */
+/** Validates `ClientOptions` and fills in the defaults. Only `variables.ts` also reads those options. */
 import { hostname } from 'node:os'
 import {
   CRITICALITY,
@@ -16,6 +16,7 @@ import { DEFAULT_RETRIES, NO_RETRIES, type RetryPolicy } from '../rpc/retry-budg
 import { checkDrift } from '../time/validity.js'
 import { credentialFileReader } from '../transport/credential.js'
 import { baseUrlOf } from '../transport/endpoints.js'
+import type { TlsLabels } from '../transport/tls-context.js'
 import type { ClientOptions, RetryOptions, TlsOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS, rejectUnknownOptions } from '../util/unknown-options.js'
 
@@ -38,11 +39,16 @@ export interface Config {
   readonly criticality: Criticality
   readonly cache: boolean
   readonly preferLeader: boolean
-  /** Null if the `tls` option was not given. */
+  /** Null without TLS settings. */
   readonly tls: TlsOptions | null
 }
 
-const ENDPOINTS_MAX = 16
+/** What errors call a file whose path came from an environment variable instead of an option. */
+export interface FileLabels extends TlsLabels {
+  readonly credentialFile?: string
+}
+
+export const ENDPOINTS_MAX = 16
 const TIMEOUT_MS = 10_000
 const TIMEOUT_MS_MAX = LIMITS.waitMsMax
 const ATTEMPT_MS = 2_000
@@ -50,7 +56,7 @@ const ATTEMPT_MS_MIN = 50
 const MINUTE_MS = 60_000
 const RETRIES_MAX = 1_000
 
-const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
+export const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
   endpoints: true,
   name: true,
   holder: true,
@@ -75,13 +81,13 @@ const RETRY_OPTIONS: KnownOptions<RetryOptions> = {
 }
 
 /** Throws INVALID_ARGUMENT, naming the option. */
-export function checkOptions(options: ClientOptions, warn: (detail: string) => void = () => {}): Config {
+export function checkOptions(options: ClientOptions, labels: FileLabels, warn: (detail: string) => void): Config {
   checkOptionNames(PROCESS_WARNINGS, 'createClient', options, CLIENT_OPTIONS)
   return checked(() => ({
     endpoints: checkEndpoints(options.endpoints),
     name: checkName(options.name ?? defaultName(), 'name'),
     holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
-    credential: checkCredentialOptions(options, warn),
+    credential: checkCredentialOptions(options, labels, warn),
     reloadable: (options.credentialFile ?? options.tls?.cert) !== undefined,
     drift: checkDrift(options.drift ?? LIMITS.driftMin),
     timeoutMs: checkMs(options.timeout ?? TIMEOUT_MS, 'timeout', 1, TIMEOUT_MS_MAX),
@@ -96,6 +102,7 @@ export function checkOptions(options: ClientOptions, warn: (detail: string) => v
 
 function checkCredentialOptions(
   { credential, credentialFile }: ClientOptions,
+  labels: FileLabels,
   warn: (detail: string) => void,
 ): Config['credential'] {
   if (credentialFile === undefined) {
@@ -107,7 +114,7 @@ function checkCredentialOptions(
   if (credential !== undefined) throw invalidArgument('set either credential or credentialFile, not both')
   if (typeof credentialFile !== 'string' || credentialFile === '')
     throw invalidArgument('credentialFile must be a path')
-  return credentialFileReader(credentialFile, warn)
+  return credentialFileReader(credentialFile, labels.credentialFile ?? 'credentialFile', warn)
 }
 
 function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
@@ -167,7 +174,8 @@ function checkEndpoints(endpoints: unknown): readonly string[] {
   return endpoints.map((endpoint, i) => checkEndpoint(endpoint, `endpoints[${i}]`))
 }
 
-function checkEndpoint(endpoint: unknown, field: string): string {
+/** Returns the endpoint in its normal form. The error does not quote it, because it may contain a password. */
+export function checkEndpoint(endpoint: unknown, field: string): string {
   // A session is a WebSocket, so ws:// and wss:// are accepted too.
   const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
   const url = URL.canParse(text) ? new URL(text) : null

@@ -5,7 +5,7 @@ import type { Channels } from '../stats/types.js'
 import { type Clocks, systemClocks } from '../time/clocks.js'
 import { type Dial, dialWebSocket } from '../transport/socket.js'
 
-/** Everything the client takes from its host: clocks, sockets and randomness. Tests and simulations replace it. */
+/** Everything the client takes from its host: clocks, sockets, randomness and variables. Tests replace it. */
 export interface Environment {
   readonly clocks: Clocks
   readonly dial: Dial
@@ -13,16 +13,19 @@ export interface Environment {
   randomBytes(count: number): Uint8Array
   /** Reports a problem that an operator should know about but that does not fail a call. */
   warn?(detail: string): void
+  /** Reads an environment variable, for a client without `endpoints`. If this is absent, no variable is set. */
+  readVariable?(name: string): string | undefined
   /** The channels on which the client publishes diagnostic events. */
   readonly channels?: Channels | undefined
 }
 
-/** The default environment: real clocks, WebSockets, process warnings and `node:diagnostics_channel`. */
+/** The default environment: real clocks, WebSockets, process warnings, `process.env` and `node:diagnostics_channel`. */
 export const systemEnvironment: Environment = {
   clocks: systemClocks,
   dial: dialWebSocket,
   randomBytes,
   warn: (detail) => process.emitWarning(detail, { type: 'LeaseholdWarning' }),
+  readVariable: (name) => process.env[name],
   channels: {
     request: channel('leasehold:request'),
     retry: channel('leasehold:retry'),

@@ -7,13 +7,16 @@ import { credentialIn, type ErrorCode, secretlessPath } from '@leasehold/protoco
 import { checked, invalidArgument } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 
-/** Reads the file now, and throws INVALID_ARGUMENT if that fails. The returned function rereads it and never throws. */
-export function credentialFileReader(path: string, warn: (detail: string) => void): () => string {
-  let credential = read(path)
+/**
+ * Reads the file now, and throws INVALID_ARGUMENT if that fails. The returned function rereads it and never throws.
+ * `label` is the option or variable that has the path.
+ */
+export function credentialFileReader(path: string, label: string, warn: (detail: string) => void): () => string {
+  let credential = read(path, label)
   let warned = ''
   return () => {
     try {
-      credential = read(path)
+      credential = read(path, label)
       warned = ''
     } catch (error) {
       const { message } = error as Error
@@ -24,15 +27,15 @@ export function credentialFileReader(path: string, warn: (detail: string) => voi
   }
 }
 
-function read(path: string): string {
+function read(path: string, label: string): string {
   let text: string
   try {
     text = readFileSync(path, 'latin1')
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
-    throw invalidArgument(`credentialFile ${secretlessPath(path)}: cannot be read (${code})`)
+    throw invalidArgument(`${label} ${secretlessPath(path)}: cannot be read (${code})`)
   }
-  return checked(() => credentialIn(text, `credentialFile ${path}`))
+  return checked(() => credentialIn(text, `${label} ${path}`))
 }
 
 const RETRY_WINDOW_MS = 60_000

@@ -35,6 +35,9 @@ export type SecureContext = object
 
 type FileOption = 'ca' | 'cert' | 'key'
 
+/** What errors call each file, if not `tls.ca` and so on. */
+export type TlsLabels = { readonly [Name in FileOption]?: string }
+
 interface Loaded {
   readonly authorities: Authorities<X509Certificate> | undefined
   readonly identity: Identity<X509Certificate> | undefined
@@ -42,6 +45,7 @@ interface Loaded {
 
 export class TlsContext {
   readonly #options: TlsOptions
+  readonly #labels: TlsLabels
   readonly #warn: (detail: string) => void
   readonly #nowMs: () => number
   #loaded: Loaded
@@ -50,12 +54,13 @@ export class TlsContext {
   #warned = ''
 
   /** Throws INVALID_ARGUMENT, naming the file. */
-  constructor(options: TlsOptions, warn: (detail: string) => void, nowMs: () => number) {
+  constructor(options: TlsOptions, warn: (detail: string) => void, nowMs: () => number, labels: TlsLabels = {}) {
     this.#options = options
+    this.#labels = labels
     this.#warn = warn
     this.#nowMs = nowMs
     try {
-      this.#loaded = load(options)
+      this.#loaded = load(options, labels)
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error
       throw invalidArgument(error.message)
@@ -90,7 +95,7 @@ export class TlsContext {
         return previous
       }
     }
-    const file = (name: FileOption) => read(this.#options, name)!
+    const file = (name: FileOption) => read(this.#options, this.#labels, name)!
     const nowMs = Date.now()
     const authorities = reread(this.#loaded.authorities, (previous) => reader.authorities(file('ca'), nowMs, previous))
     const identity = reread(this.#loaded.identity, (previous) =>
@@ -119,8 +124,8 @@ export class TlsContext {
 }
 
 /** Throws TlsFileError. */
-function load(options: TlsOptions): Loaded {
-  const [ca, cert, key] = [read(options, 'ca'), read(options, 'cert'), read(options, 'key')]
+function load(options: TlsOptions, labels: TlsLabels): Loaded {
+  const [ca, cert, key] = (['ca', 'cert', 'key'] as const).map((name) => read(options, labels, name))
   const name = JSON.stringify([ca, cert, key])
   const known = loaded.get(name)
   if (known !== undefined) return known
@@ -141,10 +146,10 @@ function contextOf({ authorities, identity }: Loaded): SecureContext {
 }
 
 /** Throws TlsFileError. */
-function read(options: TlsOptions, name: FileOption): PemFile | undefined {
+function read(options: TlsOptions, labels: TlsLabels, name: FileOption): PemFile | undefined {
   const value = options[name]
   if (value === undefined) return undefined
-  const option = `tls.${name}`
+  const option = labels[name] ?? `tls.${name}`
   if (value instanceof Uint8Array) return { path: option, text: asciiOfFile(Buffer.from(value).toString('latin1')) }
   if (/-----BEGIN |^\s*\{\s*"/.test(value)) return { path: option, text: value }
   const path = `${option} ${secretlessPath(value)}`

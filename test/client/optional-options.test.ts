@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import type * as Main from '@leasehold/client'
+import { createClient } from '@leasehold/client'
 import type * as Fence from '@leasehold/client/fence'
 import { createFence, fenceHook, memoryFenceStore, sqlFence } from '@leasehold/client/fence'
 import type * as RateLimit from '@leasehold/client/ratelimit'
@@ -63,6 +64,8 @@ const clientOptions: Unset<Main.ClientOptions> = {
   cache: _,
   tls: _,
 }
+
+const createOptions: Unset<Main.CreateClientOptions> = { ...clientOptions, endpoints: _ }
 
 const bandwidth: Unset<Main.BandwidthInput> = { burst: _ }
 const planInput: Unset<Main.PlanInput> = { bandwidths: _, allowances: _ }
@@ -170,6 +173,17 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   const client = cluster.client(o(testClient))
   const other = cluster.client({ retries: o(retries), tls: o(tls), holder: 'other' })
   const seen: unknown[] = []
+  const { network, random } = cluster
+  const host = cluster.machine()
+  const fromVariables = createClient(o(createOptions), {
+    clocks: host.clocks(),
+    dial: network.dialler(host, () => cluster.member),
+    randomBytes: (count) => random.bytes(count),
+    readVariable: (name) => (name === 'LEASEHOLD_URL' ? 'http://member.test' : undefined),
+  })
+  await cluster.until(fromVariables.ready())
+  seen.push(fromVariables.stats().connections.endpoint)
+  await cluster.until(fromVariables.close())
   const see = async (result: Promise<unknown>) => seen.push(await cluster.until(result))
 
   const change = client.watch(o(watch)).next()
