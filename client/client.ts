@@ -114,10 +114,10 @@ export class Client extends LeaseClient {
    * for each partition that this one owns. A partition has one owner at a time, and moves between rounds. A round that
    * throws is reported and retried with a backoff of up to 30 s. One that hangs loses its partition.
    *
-   * It needs `lease:hold` on `name` and `name/workers`, and outlasts outages. After `signal` has aborted or a round has
-   * returned `'stop'`, it resolves once its partitions are released or have expired.
+   * It needs `lease:hold` on `name` and `name/workers`, and outlasts outages. On `close({ drain })`, or once `signal` has
+   * aborted or a round has returned `'stop'`, it resolves when its partitions are released or have expired.
    *
-   * @throws {@link LeaseholdError} `CLOSED` if the client is closed first, or any other error that is not retryable.
+   * @throws {@link LeaseholdError} `CLOSED` if the client is closed without `drain`, or any other error that is not retryable.
    * @example
    * ```ts
    * await client.partitions('orders', { count: 16 }, async (partition, lease, signal) => {
@@ -132,7 +132,8 @@ export class Client extends LeaseClient {
     // Without `const Decision`, an async function with a single result would be inferred to return any string.
     work: PartitionWork<State, Decision>,
   ): Promise<void> {
-    await new PartitionWorker(this.#core, checkPartitions(this.#core, name, options, work)).run()
+    const worker = new PartitionWorker(this.#core, checkPartitions(this.#core, name, options, work))
+    await this.#core.shutdown.run(`partitions() of ${name}`, worker)
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { checkName, checkToken } from '@leasehold/protocol/core'
 import { assemble, type Core, prepare } from './core/assemble.js'
-import { closeCore } from './core/close.js'
+import { checkClose, closeCore } from './core/close.js'
 import { type Environment, systemEnvironment } from './core/environment.js'
 import { abortedError, checked, closedError } from './errors.js'
 import { acquire, acquireOnce, checkAcquire, nullIfHeld, splitOptions } from './lease/acquire.js'
@@ -26,9 +26,6 @@ import type {
   WaitOptions,
   WithLeaseOptions,
 } from './types.js'
-import { checkOptionNames, type KnownOptions } from './util/unknown-options.js'
-
-const CLOSE_OPTIONS: KnownOptions<CloseOptions> = { release: true }
 
 /**
  * A client that only holds leases. Create one with {@link createLeaseClient}. See {@link LeaseholdError} for the errors
@@ -52,7 +49,7 @@ export class LeaseClient implements AsyncDisposable {
     return this.#core.holder
   }
 
-  /** Whether `close()` has been called. */
+  /** Whether `close()` has been called. With `drain`, it stays false while work can still use the client. */
   get closed(): boolean {
     return this.#core.closing.signal.aborted
   }
@@ -161,6 +158,7 @@ export class LeaseClient implements AsyncDisposable {
    * Runs a scheduled job in only one of the processes that call this at about the same time. The others skip it. The
    * lease stays held until the work has ended and `atLeast` has passed, even if the work throws, the client is closed or
    * the process dies. The call does not wait for that. To let another caller try, the work calls {@link Lease.release}.
+   * From `close({ drain })` on, every call skips the job.
    *
    * @throws {@link LeaseLostError} `LEASE_LOST` as in {@link LeaseClient.withLease}.
    * @example
@@ -173,7 +171,7 @@ export class LeaseClient implements AsyncDisposable {
   async runOnce<T>(name: string, options: RunOnceOptions, work: LeaseWork<T>): Promise<RunOnceResult<T>> {
     checkWork(work)
     const { acquireArgs, workOptions, atLeastMs } = checkRunOnce(this.#core, name, options)
-    const lease = await acquire(this.#core, acquireArgs).catch(nullIfHeld)
+    const lease = this.#core.shutdown.hasBegun ? null : await acquire(this.#core, acquireArgs).catch(nullIfHeld)
     if (lease === null) return { ran: false, value: undefined }
     const grant = Lease.grantOf(lease)
     if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
@@ -210,12 +208,13 @@ export class LeaseClient implements AsyncDisposable {
    * Leader election. Waits for the lease, by default indefinitely, then calls `work` repeatedly and renews between the
    * calls. When `work` returns `'stop'`, releases the lease and resolves. If the lease is lost, waits for it again.
    * If a call can take longer than `min`, set `renewFor`, or call {@link Lease.ensure} between its steps.
+   * `close({ drain })` aborts the work's signal, and the loop resolves once the call has ended and the lease is released.
    *
    * If `work` throws, the error goes to `onError` and the lease is released. The next campaign follows a backoff with
    * full jitter that doubles from 500 ms to 30 s, so that another candidate goes first.
    *
    * @throws {@link LeaseholdError} `ABORTED` once `signal` is aborted and the current call of `work` has ended,
-   * `CLOSED` if the client is closed, or any other error of the acquire or a renewal that is not retryable.
+   * `CLOSED` if the client is closed without `drain`, or any other error of the acquire or a renewal that is not retryable.
    * @example
    * ```ts
    * await client.lead('jobs/leader', { ttl: '10s' }, async (lease, signal) => {
@@ -229,7 +228,7 @@ export class LeaseClient implements AsyncDisposable {
     const { min: _min, onError: _onError, renewFor: _renewFor, ...acquireOptions } = options
     checkAcquire(this.#core, name, acquireOptions)
     const campaign = (options: AcquireOptions) => acquireOnce(this.#core, checkAcquire(this.#core, name, options))
-    await new LeaderLoop(this.#core, name, campaign, options, work).run()
+    await this.#core.shutdown.run(`lead() of ${name}`, new LeaderLoop(this.#core, name, campaign, options, work))
   }
 
   /**
@@ -259,28 +258,29 @@ export class LeaseClient implements AsyncDisposable {
 
   /**
    * Fails pending calls with `CLOSED`, cancels queued acquires, and disconnects. Waits at most 1 s. A second call
-   * joins the first, and its options are ignored.
+   * joins the first, and its options are ignored. Work under a lease must not await this call, which may wait for it.
    *
    * By default it does not release leases, because they may still be in use: they expire. With `release: true`, every
    * lease ends locally at once, and is released as soon as the work under it has stopped. That waits at most 2 s. A
-   * lease whose work has not stopped by then is left to expire. So work must not await this call.
+   * lease whose work has not stopped by then is left to expire.
    *
+   * With `drain`, it shuts a service down. `lead()`, `partitions()` and `serve()` stop and resolve, and `runOnce()` skips
+   * its job. Other work runs on, and can still use the client. Once no work, lease or call is left, or after `drain`, it
+   * closes as with `release: true`.
+   *
+   * @throws {@link LeaseholdError} `INVALID_ARGUMENT`, at once, if an option is invalid.
    * @example
    * ```ts
-   * process.once('SIGTERM', () => client.close({ release: true }))
+   * process.once('SIGTERM', () => client.close({ drain: '25s' }))
    * ```
    */
   close(options: CloseOptions = {}): Promise<void> {
-    checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
-    if (typeof options?.release === 'string' && options.release !== '')
-      this.#core.warn(
-        `the release option of close must be true or false; the string '${options.release}' counts as true`,
-      )
+    const args = checkClose(this.#core, options)
     if (this.#closed === null) {
       // Closing aborts signals, whose listeners may call this again.
       let adopt = (_: Promise<void>): void => {}
       this.#closed = new Promise((resolve) => (adopt = resolve))
-      adopt(closeCore(this.#core, options.release ?? false, this.#closeFeatures))
+      adopt(closeCore(this.#core, args, this.#closeFeatures))
     }
     return this.#closed
   }

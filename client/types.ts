@@ -233,6 +233,12 @@ export interface CloseOptions {
    * @defaultValue `false`
    */
   readonly release?: boolean | undefined
+  /**
+   * Stops the client's loops, and lets other work run for at most this long: 0 to 1 day. It implies `release`, which can
+   * take another 2 s, so choose a few seconds less than the platform's grace period.
+   * @defaultValue no drain
+   */
+  readonly drain?: Duration | undefined
 }
 
 /**

@@ -26,8 +26,7 @@ async function runWorker(id, port) {
     if (request.url.endsWith('/poison')) process.exit(1)
     response.end(`${id}\n`)
   })
-  const stop = new AbortController()
-  for (const event of ['SIGTERM', 'disconnect']) process.on(event, () => stop.abort())
+  for (const event of ['SIGTERM', 'disconnect']) process.on(event, () => client.close({ drain: '25s' }))
   let announced = false
   // An HTTP server has no work loop. To check its dependencies, pass `health` to serve().
   const work = () => {
@@ -40,7 +39,6 @@ async function runWorker(id, port) {
     ttl: '3s',
     takeover: true,
     keepPlace: true,
-    signal: stop.signal,
     grace: '1.2s',
     drain: () => once(server.close(), 'close'),
   })

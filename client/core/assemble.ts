@@ -12,6 +12,7 @@ import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
 import type { LeadDeps } from '../lease/lead.js'
 import { RevocationTracker } from '../lease/revocation-tracker.js'
+import { Shutdown } from '../lease/shutdown.js'
 import { Acknowledger } from '../rpc/acknowledger.js'
 import { PendingCalls } from '../rpc/pending-calls.js'
 import { fetchClusterTime } from '../rpc/request.js'
@@ -50,6 +51,7 @@ export interface Core extends AcquireDeps, LeadDeps {
   readonly connections: ConnectionManager
   readonly retryController: RetryController
   readonly streams: Streams | undefined
+  readonly shutdown: Shutdown
 }
 
 /** What outlives a session. A client that follows its pools to another cluster is assembled again from this. */
@@ -57,6 +59,7 @@ export interface Setup {
   readonly config: Config
   readonly environment: Environment
   readonly stats: StatsRecorder
+  readonly shutdown: Shutdown
   readonly warn: (detail: string) => void
 }
 
@@ -66,13 +69,14 @@ export function prepare(given: CreateClientOptions, environment: Environment): S
   const { options, labels } = checked(() => withVariables(given, environment))
   const config = checkOptions(options, labels, warn)
   const stats = new StatsRecorder(config.name, environment.clocks, environment.channels)
-  if (config.tls === null) return { config, environment, stats, warn }
+  const shutdown = new Shutdown(environment.clocks)
+  if (config.tls === null) return { config, environment, stats, shutdown, warn }
   const tls = new TlsContext(config.tls, warn, () => environment.clocks.monotonicMs(), labels)
   const dial: Dial = (endpoint, events) => environment.dial(endpoint, events, tls)
-  return { config, environment: { ...environment, dial }, stats, warn }
+  return { config, environment: { ...environment, dial }, stats, shutdown, warn }
 }
 
-export function assemble({ config, environment, stats, warn }: Setup, streams?: Streams): Core {
+export function assemble({ config, environment, stats, shutdown, warn }: Setup, streams?: Streams): Core {
   const { name, drift, timeoutMs, cache, attemptMs, criticality, preferLeader } = config
 
   // Time
@@ -168,6 +172,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     usesTls: config.endpoints.some((url) => url.startsWith('https:')),
     expiryPoller: new ExpiryPoller(clocks, timeline),
     revocations,
+    shutdown,
     turns: new EventLoopTurns(clocks, grants),
     closing: new AbortController(),
     warnedOptions: new Set(),

@@ -3,17 +3,46 @@
  * also if its grant arrives while the client is closing.
  */
 
+import { checkMs, durationMs, LIMITS } from '@leasehold/protocol/core'
+import { checked, invalidArgument } from '../errors.js'
 import { isDraining, isReleasable } from '../lease/grant-state.js'
 import { Timeout } from '../time/timer-wheel.js'
+import type { CloseOptions } from '../types.js'
+import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Core } from './assemble.js'
+import { drainCore } from './drain.js'
+
+const OPTIONS: KnownOptions<CloseOptions> = { release: true, drain: true }
 
 /** The longest that close() waits for the cluster. */
 const CLOSE_MS = 1_000
 /** The longest that close() waits if it releases leases. Includes the wait for work under them to stop. */
 const CLOSE_RELEASE_MS = 2_000
 
+interface CloseArgs {
+  readonly release: boolean
+  /** Null without `drain`. */
+  readonly drainMs: number | null
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function checkClose(core: Core, options: CloseOptions): CloseArgs {
+  checkOptionNames(core, 'close', options, OPTIONS)
+  const { release, drain } = options ?? {}
+  if (typeof release === 'string' && release !== '')
+    core.warn(`the release option of close must be true or false; the string '${release}' counts as true`)
+  if (drain === undefined) return { release: Boolean(release), drainMs: null }
+  if (release === false) throw invalidArgument('close() with drain always releases: omit release, or omit drain')
+  return { release: true, drainMs: checked(() => checkMs(durationMs(drain, 'drain'), 'drain', 0, LIMITS.ttlMsMax)) }
+}
+
 /** `closeFeatures` closes quotas and pools while the connection is still open. */
-export async function closeCore(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
+export async function closeCore(
+  core: Core,
+  { release, drainMs }: CloseArgs,
+  closeFeatures: () => Promise<unknown>,
+): Promise<void> {
+  if (drainMs !== null) await drainCore(core, drainMs)
   const { calls, clocks, closing, connections, grants, streams, wheel } = core
   // Failing one of these would leave behind a grant that the client could not release.
   const requests = (): Promise<void>[] => grants.requests(release ? ['transfer', 'join'] : ['transfer'])

@@ -15,6 +15,7 @@ import { isDraining } from './grant-state.js'
 import { Lease, releaseAndFindLoss } from './lease.js'
 import { DISPOSE_MS } from './release.js'
 import { unlessAborted } from './renewals.js'
+import type { Loop } from './shutdown.js'
 import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
 import { ErrorReporter, isCausedByAbort, wasGivenUp } from './work-errors.js'
 
@@ -63,12 +64,12 @@ const STOP: Outcome = { stop: true, failed: false, error: null }
 
 export interface LeadDeps extends SleepDeps, WorkDeps {}
 
-export class LeaderLoop {
+export class LeaderLoop implements Loop {
   readonly #deps: LeadDeps
   readonly #name: string
   readonly #acquire: () => Promise<Lease>
   readonly #callerSignal: AbortSignal | undefined
-  /** Aborts with the caller's signal, or when `onError` fails. */
+  /** Aborts with the caller's signal, on `stop()`, or when `onError` fails. */
   readonly #stop = new AbortController()
   readonly #signal = this.#stop.signal
   readonly #minMs: number | null
@@ -79,6 +80,8 @@ export class LeaderLoop {
   /** Failed campaigns since the work last returned normally. */
   #failures = 0
   #warnedOfDecision = false
+  /** `stop()` came before any other reason to end. */
+  #isStopped = false
   #failure: { readonly error: unknown } | null = null
   /** The fencing token of the last loss that was reported. */
   #reportedToken = 0
@@ -102,16 +105,23 @@ export class LeaderLoop {
     this.#work = work
   }
 
-  /** Resolves when the work returns 'stop'. Rejects with ABORTED, or with an error that is not retryable. */
+  /** Resolves when the work returns 'stop', or after `stop()`. Rejects with ABORTED, or with an error that is not retryable. */
   async run(): Promise<void> {
     const caller = this.#callerSignal
     const stop = (): void => this.#stop.abort(caller!.reason)
     if (caller?.aborted) stop()
     const unsubscribe = onAbort(caller, stop)
-    await this.#runCampaigns().catch((error: unknown) => this.#fail(error))
+    await this.#runCampaigns().catch((error: unknown) => {
+      if (!(this.#isStopped && isCausedByAbort(error, this.#signal))) this.#fail(error)
+    })
     unsubscribe()
     this.#errors.loopEnded(this.#deps.warn)
     if (this.#failure !== null) throw this.#failure.error
+  }
+
+  stop(): void {
+    this.#isStopped = !this.#signal.aborted
+    this.#stop.abort()
   }
 
   #fail(error: unknown): void {

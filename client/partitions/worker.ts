@@ -7,6 +7,7 @@ import { closedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import type { Lease } from '../lease/lease.js'
 import { DISPOSE_MS } from '../lease/release.js'
+import type { Loop } from '../lease/shutdown.js'
 import { ErrorReporter } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
@@ -35,7 +36,7 @@ type Health = { readonly kind: 'working' } | { readonly kind: 'suspect' | 'stuck
 
 const WORKING: Health = { kind: 'working' }
 
-export class PartitionWorker<State> implements TenureOwner {
+export class PartitionWorker<State> implements Loop, TenureOwner {
   readonly #deps: AcquireDeps
   readonly #args: PartitionArgs<State>
   readonly #group: Group

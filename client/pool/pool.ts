@@ -13,6 +13,7 @@ import {
 import { LRUCache } from 'lru-cache'
 import { checked, LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
+import type { Shutdown } from '../lease/shutdown.js'
 import { parseCallOptions } from '../rpc/call-options.js'
 import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, type RequestOptions, sendRequest } from '../rpc/request.js'
@@ -28,7 +29,7 @@ import { type JoinedGrants, joinPool, type PoolWorker, type PoolWorkerDeps } fro
 
 const SHARD_OPTIONS: KnownOptions<ShardOptions> = { layer: true, size: true, lookback: true }
 
-export type PoolDeps = PoolWorkerDeps & IsolatedShardCacheDeps
+export type PoolDeps = PoolWorkerDeps & IsolatedShardCacheDeps & { readonly shutdown: Shutdown }
 
 /**
  * A pool of workers, as returned by `client.pool()`. Each tenant has a shard: a small subset of the workers. Shards are
@@ -247,8 +248,8 @@ export class Pool {
    * Joins the pool as the worker `id`, and calls `work` repeatedly. Each return checks in, so work that is stuck is
    * marked down. After an outage or a missed check-in it joins again, while the work continues.
    *
-   * When `signal` aborts or the work returns `'stop'`, it leaves, continues for the `grace` period, waits for `drain` and
-   * the last round, and resolves.
+   * On `close({ drain })`, or when `signal` aborts or the work returns `'stop'`, it leaves, continues for the `grace` period,
+   * waits for its own `drain` and the last round, and resolves.
    *
    * @throws The error of the work, after any `drain`. The cluster counts that as a crash.
    * @throws {@link LeaseLostError} `LEASE_LOST`, after draining, if another process took the id over, an operator removed
@@ -256,19 +257,19 @@ export class Pool {
    * @throws {@link LeaseholdError} as {@link Pool.join} does, except for errors that a retry can overcome.
    * @example
    * ```ts
-   * const stop = new AbortController()
-   * process.once('SIGTERM', () => stop.abort())
+   * process.once('SIGTERM', () => client.close({ drain: '25s' }))
    * const work = async () => {
    *   await doWork()
    *   return 'again' as const
    * }
-   * await pool.serve('renderer-3', work, { signal: stop.signal, takeover: true, keepPlace: true })
+   * await pool.serve('renderer-3', work, { takeover: true, keepPlace: true })
    * ```
    */
   async serve(id: string, work: ServeWork, options: ServeOptions = {}): Promise<void> {
     const join = (joinOptions: JoinOptions, exit: WorkerExit): Promise<PoolWorker> =>
       joinPool(this.#deps(), this.name, id, joinOptions, this.#joined, exit)
-    await new WorkerLoop({ deps: this.#deps, pool: this.name, id, join }, work, options).run()
+    const loop = new WorkerLoop({ deps: this.#deps, pool: this.name, id, join }, work, options)
+    await this.#deps().shutdown.run(`serve() of ${this.name}`, loop)
   }
 
   async #find(tenant: string, options: ShardOptions | undefined, wait: RequestOptions): Promise<PoolShard | null> {

@@ -17,6 +17,7 @@ import {
 } from '@leasehold/protocol'
 import { checked, closedError, invalidArgument, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
 import { DISPOSE_MS } from '../lease/release.js'
+import type { Loop } from '../lease/shutdown.js'
 import { ErrorReporter, isCausedByAbort } from '../lease/work-errors.js'
 import { grantError, ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
@@ -124,7 +125,7 @@ export interface ServeTarget {
   readonly join: (options: JoinOptions, exit: WorkerExit) => Promise<PoolWorker>
 }
 
-export class WorkerLoop {
+export class WorkerLoop implements Loop {
   readonly #target: ServeTarget
   readonly #work: ServeWork
   readonly #options: ReturnType<typeof checkServe>
@@ -162,14 +163,13 @@ export class WorkerLoop {
   async run(): Promise<void> {
     const { signal } = this.#options
     const { closing } = this.#target.deps()
-    const ended = new Promise<void>((resolve) => onAbort(this.#ended.signal, resolve))
-    const stop = () => this.#end({ kind: 'stopped' })
+
     const close = () => this.#end({ kind: 'excluded', error: closedError('no') })
-    const listeners = [onAbort(signal, stop), onAbort(closing.signal, close)]
-    if (signal?.aborted) stop()
+    const listeners = [onAbort(signal, () => this.stop()), onAbort(closing.signal, close)]
+    if (signal?.aborted) this.stop()
     if (closing.signal.aborted) close()
     const rounds = this.#runRounds().catch((error: unknown) => this.#crash(error))
-    await ended
+    if (this.#ending === null) await new Promise<void>((resolve) => onAbort(this.#ended.signal, resolve))
     for (const remove of listeners) remove()
     // An abandoned join could still succeed, and attract requests for a whole TTL.
     await this.#joining
@@ -178,6 +178,10 @@ export class WorkerLoop {
     if (!crashed || this.#options.drain !== undefined) await this.#shutDown(rounds)
     this.#errors.loopEnded((detail) => this.#target.deps().warn(detail))
     if (this.#ending!.kind !== 'stopped') throw this.#ending!.error
+  }
+
+  stop(): void {
+    this.#end({ kind: 'stopped' })
   }
 
   async #runRounds(): Promise<void> {
@@ -205,7 +209,7 @@ export class WorkerLoop {
     const { signal } = this.#stopWork
     while (!signal.aborted && !deps().closing.signal.aborted) {
       const decision = this.#healthy ? await this.#work(handle, signal) : 'idle'
-      if (decision === 'stop') return this.#end({ kind: 'stopped' })
+      if (decision === 'stop') return this.stop()
       if (decision !== 'again' && decision !== 'idle')
         throw invalidArgument(`the work of serve must return 'again', 'idle' or 'stop', not ${String(decision)}`)
       this.#progress()

@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { serve } from '../support/member.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import { HANG_MS } from '../support/until.js'
 
 const run = promisify(execFile)
@@ -109,4 +110,46 @@ t.test('a handshake that no call waits for does not keep the process alive', asy
     `http://127.0.0.1:${(silent.address() as AddressInfo).port}`,
   )
   t.equal(out.trim(), '0', 'the process ends before the handshake times out')
+})
+
+t.test('on SIGTERM, a service finishes its work, frees its leases and exits by itself', async (t) => {
+  const cluster = new ProcessCluster(t)
+  const url = cluster.url(await cluster.serve('n1'))
+  const out = await program(
+    `
+    import { setTimeout as sleep } from 'node:timers/promises'
+    import { createClient } from '@leasehold/client'
+    const client = createClient({ endpoints: [process.argv[1]], timeout: '10m' })
+    process.on('warning', (warning) => console.log(warning.message))
+    process.once('SIGTERM', () => client.close({ drain: '1m' }))
+    const started = new Set()
+    const start = (name) => {
+      if (!started.has(name) && started.add(name).size === 5) process.kill(process.pid, 'SIGTERM')
+    }
+    const round = (name, signal) => {
+      start(name)
+      return sleep(600_000, 'again', { signal })
+    }
+    const options = { ttl: '1m', renewFor: '1h' }
+    const loops = Promise.all([
+      client.lead('leader', options, (_, signal) => round('leader', signal)),
+      client.partitions('group', { ...options, count: 2 }, (partition, _, signal) => round(partition, signal)),
+    ])
+    // This outlasts the 2 s of a close without a drain.
+    const work = (name) => async (lease, signal) => {
+      start(name)
+      await loops
+      await sleep(2_500, null, { signal })
+      await lease.renew()
+      return (await client.runOnce('later', { atLeast: 0 }, () => {})).ran ? 'started a job' : 'finished'
+    }
+    const lock = client.withLease('lock', options, work('lock'))
+    const job = client.runOnce('job', { ...options, atLeast: '1h' }, work('job'))
+    console.log(await lock, (await job).value)
+  `,
+    url,
+  )
+  t.equal(out, 'finished finished\n')
+  const { leases } = (await (await fetch(`${url}/v1/leases`)).json()) as { leases: { name: string }[] }
+  t.match(leases, [{ name: 'job' }], 'only atLeast keeps a lease')
 })

@@ -38,6 +38,7 @@ for (const [first, second] of [
     await waitFor('the revocation allows a rerun', () => countOf(runner, 'writing the report with token 2'))
     await waitForSkip(runner)
     runner.child.kill('SIGTERM')
+    await waitFor('SIGTERM ends the scheduler cleanly', () => runner.child.exitCode === 0)
     const other = start(second)
     t.match(await cli(...RUN), { code: 0, out: '' }, 'the scheduler excludes the CLI')
     await waitForSkip(other)

@@ -63,8 +63,9 @@ export class Worker {
   stop(): void {
     this.state = 'stopping'
     this.#machine.eventLoop.run(() => {
-      if (this.#rng.chance(0.7)) this.#stop.abort()
-      else this.#closing = this.#client.close({ release: true })
+      const options = this.#rng.pick([null, null, { drain: 60_000 }, { release: true }])
+      if (options === null) this.#stop.abort()
+      else this.#closing = this.#client.close(options)
     })
   }
 

@@ -1,5 +1,5 @@
 /** One process of an application: a shipped client and its event loop. It reports each call to the progress checker. */
-import { type Client, LeaseholdError, LeaseLostError } from '@leasehold/client'
+import { type Client, type CloseOptions, LeaseholdError, LeaseLostError } from '@leasehold/client'
 import type { CommittedLog } from '../checkers/committed-log.js'
 import type { Invariants } from '../checkers/invariant.js'
 import { harmlessStepMs, type Subject } from '../checkers/progress.js'
@@ -139,7 +139,9 @@ export class ApplicationProcess implements Subject {
     const cancel = async () => this.#stop.abort()
     const handOver = () =>
       Promise.all(this.leases.all.map((lease) => this.call('handover', () => this.leases.handOver(lease, {}))))
-    const steps = [() => this.#close(rng.chance(0.8)), ...[cancel, handOver].filter(() => rng.chance(0.5))]
+    const close = () =>
+      this.#close(rng.pick([{}, { release: true }, { release: true }, { drain: 20 }, { drain: this.ttlMs }]))
+    const steps = [close, ...[cancel, handOver].filter(() => rng.chance(0.5))]
     const started: Promise<unknown>[] = []
     while (steps.length > 0) {
       started.push(steps.splice(rng.int(steps.length), 1)[0]!())
@@ -160,12 +162,13 @@ export class ApplicationProcess implements Subject {
     this.#onExit()
   }
 
-  async #close(release: boolean): Promise<void> {
+  async #close(options: CloseOptions): Promise<void> {
     const { scheduler, progress, committedLog } = this.sim
     const [calledMs, held] = [scheduler.nowMs, this.leases.all.map(({ token }) => token)]
-    this.note('close', String(release))
-    await this.client.close({ release })
+    this.note('close', JSON.stringify(options))
+    await this.client.close(options)
     const unreleased = held.filter((token) => committedLog.model.grants.some((grant) => grant.token === token))
-    if (release && held.length > 0) progress.checkClose(this, calledMs, unreleased)
+    const releases = options.release || options.drain !== undefined
+    if (releases && held.length > 0) progress.checkClose(this, calledMs, unreleased)
   }
 }

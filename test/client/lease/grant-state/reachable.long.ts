@@ -37,6 +37,6 @@ function search() {
 
 t.test('every reachable state keeps the invariants', async (t) => {
   const { violation, effects, size } = search()
-  t.equal(violation, null, size)
+  t.equal(violation, null, size ?? 'the search found a violation')
   t.equal(effects.size, 13, 'the search reaches every effect')
 })

@@ -9,7 +9,11 @@ const has = ({ events }: Outcome, ...some: Event[]): boolean => events.some((eve
 const overlaps = ({ next }: Outcome): boolean => next!.afterWorkMs === null
 const reportsLoss = ({ result, errors }: Outcome): boolean => [result, ...errors].some((one) => LOSSES.includes(one))
 const isLoop = ({ form }: Outcome): boolean => form === 'lead' || form === 'partitions'
-const isCutOff = (run: Outcome): boolean => has(run, 'disconnect', 'close', 'close(release)')
+/** Whether the work may outlast the drain of `close()`, and the 2 s after it. */
+const outlastsDrain = (run: Outcome): boolean =>
+  has(run, 'close(drain)') &&
+  (has(run, 'linger', 'stall') || run.events.filter((event) => event === 'pause').length > 1)
+const isCutOff = (run: Outcome): boolean => has(run, 'disconnect', 'close', 'close(release)') || outlastsDrain(run)
 const handovers = ({ calls }: Outcome) => calls.filter(({ event }) => event.startsWith('handover'))
 
 /** Whether the holder gave up the lease under its work, by its own call or because a drain ran out. */
@@ -46,12 +50,17 @@ const INVARIANTS: Readonly<Record<string, (run: Outcome) => boolean>> = {
     (run.ended === 'revoked' && isCutOff(run)),
   'a connected client frees the lease as soon as the work has ended': (run) =>
     has(run, 'disconnect', 'close') ||
+    outlastsDrain(run) ||
     (has(run, 'close(release)') && has(run, 'pause')) ||
     (run.next!.afterWorkMs ?? 0) <= PROMPT_MS,
   'every call settles, except a loop that was not stopped': (run) =>
     run.calls.every(({ result }) => result !== 'pending') &&
     (run.result !== 'pending' ||
-      (isLoop(run) && run.ending === 'throws' && !has(run, 'abort', 'close', 'close(release)'))),
+      (isLoop(run) && run.ending === 'throws' && !has(run, 'abort', 'close', 'close(release)', 'close(drain)'))),
+  'close({ drain }) does not disturb work that ends in time': (run) =>
+    run.events.some((event) => event !== 'close(drain)' && event !== 'pause') ||
+    outlastsDrain(run) ||
+    (run.result === 'ok' && run.ended === 'released' && (isLoop(run) || run.signal === null)),
   'lease.lost is set once, and can change only to revoked': ({ lost: [before, after] }) =>
     after !== null && (before === null || after === before || after === 'revoked'),
 }

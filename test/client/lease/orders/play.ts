@@ -60,6 +60,7 @@ const CALLS = {
   'handover(nobody)': (lease) => lease.handover({ drain: DRAIN_MS, to: 'nobody' }),
   close: (_, client) => client.close(),
   'close(release)': (_, client) => client.close({ release: true }),
+  'close(drain)': (_, client) => client.close({ drain: DRAIN_MS }),
 } satisfies Record<string, (lease: Lease, client: Client) => Promise<unknown>>
 
 /** `stall` blocks the holder's process for LONG_MS. `pause` and `linger` let its work run for PAUSE_MS and LONG_MS. */
