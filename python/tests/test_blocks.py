@@ -65,7 +65,7 @@ class RenewForTest(BlockCase):
         until(lambda: not _timers.timers().running)
 
     def test_the_limit_is_finite_and_needs_a_block(self):
-        for limit in (0, -1, math.inf, math.nan, True, "20m", timedelta.max):
+        for limit in (0, -1, math.inf, math.nan, True, "20", timedelta.max):
             self.fails("INVALID_ARGUMENT", self.client.lease(self.name, renew_for=limit).__enter__)
         self.fails("INVALID_ARGUMENT", self.client.acquire, self.name, renew_for=60)
         self.fails("INVALID_ARGUMENT", self.client.lead, self.name, lambda _: "stop", renew_for=math.inf)

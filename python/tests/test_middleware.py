@@ -200,7 +200,7 @@ class DecisionTest(MiddlewareCase):
             {"key": asyncio.sleep},
             {"key": None, "plan": fail},
             {"cost": -1},
-            {"wait": "1s"},
+            {"wait": "1"},
             {"wait": math.inf, "when_unavailable": "allow"},
             {"timeout": 0},
             {"trusted_proxies": True},

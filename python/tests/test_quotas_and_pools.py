@@ -93,7 +93,7 @@ class QuotaTest(Case):
         stub = Stub(self, lambda request: response(200, {}))
         for key in (".", ".."):
             self.fails("INVALID_ARGUMENT", self.connect(stub.url).quota(self.name).unblock, key)
-        for duration in (-1, timedelta(days=32), "1s"):
+        for duration in (-1, timedelta(days=32), "1"):
             self.fails("INVALID_ARGUMENT", self.quota.pause, duration)
         self.fails("QUOTA_NOT_FOUND", self.connect(self.member.url).quota("missing").pause, 1)
 

@@ -4,11 +4,13 @@ import copy
 import json
 import pickle
 from datetime import timedelta
+from unittest import mock
 
 from support import ROOT, Case, shared_member
 
 import leasehold
 from leasehold import lease_name
+from leasehold.middleware import ASGIRateLimit, WSGIRateLimit
 from leasehold.quota_settings import parse_rate
 
 
@@ -44,11 +46,55 @@ class ValuesTest(Case):
 
     def test_an_error_about_a_duration_names_the_unit(self):
         client = self.connect(shared_member().url)
-        for options, bounds in (({"ttl": "10s"}, "from 0.1 to 86400"), ({"wait": -1}, "from 0 up")):
+        for options, bounds in (({"ttl": "10"}, "from 0.1 to 86400"), ({"wait": -1}, "from 0 up")):
             error = self.fails("INVALID_ARGUMENT", client.acquire, self.name, **options)
             self.assertIn(f"must be a number of seconds {bounds},", str(error))
         error = self.fails("INVALID_ARGUMENT", client.lease(self.name, renew_for=0).__enter__)
         self.assertIn("seconds from 0.001 to 31536000,", str(error))
+
+    def test_every_duration_can_be_a_string(self):
+        member = shared_member()
+        client = self.connect(member.url, timeout="1m")
+        with client.lease(self.name, ttl="10m", wait="7d", lock_delay="250ms", renew_for="2h") as lease:
+            lease.ensure("1.5m")
+            with lease.renew_for("1m"):
+                self.assertIsNone(lease.wait_lost("1ms"))
+            self.assertEqual(lease.ttl, 600)
+        client.lead(self.name, lambda _: "stop", ttl="10m", ensure="1m", renew_for="1m")
+        client.partitions(f"{self.name}/p", lambda *_: "stop", count=1, ttl="10m", renew_for="1m")
+        self.assertTrue(client.run_once(f"{self.name}/j", lambda _: None, at_least="1m", ttl="1m", renew_for="1h"))
+        member.fill_pool(self.name, 2)
+        client.pool(self.name, max_age="1m").shard_of("acme")
+        client.update_pool(self.name, forget="0.5h")
+        self.assertEqual(member.api("GET", f"/v1/pools/{self.name}")["forgetMs"], 1_800_000)
+        client.set_quota(self.name, per_key=True, allowances="100/month")
+        quota = client.quota(self.name)
+        quota.take(key="a", wait="1m")
+        quota.reserve(1, key="a", wait="1m").settle(1)
+        quota.block("a", "1h")
+        self.assertAlmostEqual(quota.try_take(key="a").retry_after, 3600, delta=120)
+        quota.pause("1s")
+        WSGIRateLimit(print, quota, wait="1s", timeout="250ms")
+        ASGIRateLimit(print, leasehold.AsyncClient(member.url).quota(self.name), wait="1s", timeout="250ms")
+
+    def test_a_number_that_is_too_large_suggests_the_unit(self):
+        client = self.connect(shared_member().url)
+        error = self.fails("INVALID_ARGUMENT", client.run_once, self.name, print, at_least=300_000)
+        self.assertIn('got 300000. If you meant milliseconds, write "300s"', str(error))
+        for ttl in (-1, "2d", timedelta(days=2), float("inf"), float("nan"), 10**400):
+            self.assertNotIn("meant", str(self.fails("INVALID_ARGUMENT", client.acquire, self.name, ttl=ttl)))
+
+    def test_a_job_warns_once_of_a_number_that_looks_like_milliseconds(self):
+        client = self.connect(shared_member().url)
+        with self.assertNoLogs("leasehold"):
+            for usual in (0, 600, 3000, 3600, 18000, 36000, 43200, 86400, "60000s", timedelta(seconds=60000)):
+                client.run_once(self.name, lambda _: None, at_least=usual)
+        with self.assertLogs("leasehold") as logs, mock.patch("leasehold.run_once._WARNED_JOBS_MAX", 2):
+            for name, options in (("a", {}), ("a", {}), ("b", {"at_least": 60, "ttl": 30_000.0}), ("c", {})):
+                client.run_once(f"{self.name}/{name}", lambda _: None, **{"at_least": 60_000, **options})
+        first, second = logs.output
+        self.assertRegex(first, '/a: at_least=60000 .* 16.7 hours; write "60s" if you meant milliseconds, or "60000s"')
+        self.assertIn("/b: ttl=30000 ", second)
 
     def test_a_rate_without_a_unit_warns(self):
         with self.assertLogs("leasehold") as logs:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 import logging
 import math
@@ -18,14 +19,16 @@ from ._failures import DeadlineError, is_io_failure
 from ._runtime import Runtime
 from .errors import InvalidArgumentError
 
-Duration = float | timedelta
-"""Seconds, or a `timedelta`."""
+Duration = float | timedelta | str
+"""Seconds, a `timedelta`, or a string such as "250ms", "10s", "1.5m", "2h" or "7d"."""
 FilePath = str | os.PathLike[str]
 log = logging.getLogger("leasehold")
 
 _NAME = re.compile(r"[A-Za-z0-9._:@/-]{1,255}")
 _CREDENTIAL = re.compile(r"(?![\"'{])[!-~]{32,16384}")
 _TRUNCATED = re.compile(r"lh_[\w-]{0,42}|eyJ[^.]*(\.[^.]*\.?)?")
+_DURATION = re.compile(r"([0-9]{1,9})(?:\.([0-9]{1,6}))?(ms|s|m|h|d)")
+_UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _DNS_CACHE = 5.0
 
 
@@ -40,13 +43,30 @@ def check_name(value: str, what: str = "name") -> str:
 
 def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = math.inf) -> float:
     """Returns a duration in seconds."""
-    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(value, str):
+        seconds = _parse_duration(value)
+    else:
+        seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not low <= seconds <= high:
         bounds = f"from {low:g} up" if high == math.inf else f"from {low:g} to {high:.10g}"
+        hint = ""
+        if isinstance(value, int | float) and max(high, 1000) <= value <= high * 1000:
+            hint = f'. If you meant milliseconds, write "{value / 1000:.10g}s"'
         raise InvalidArgumentError(
-            f"{what} must be a number of seconds {bounds}, or such a timedelta; got {value!r:.80}"
+            f"{what} must be a number of seconds {bounds}, or such a timedelta or string "
+            f'("250ms", "10s", "1.5m", "2h", "7d"); got {value!r:.80}{hint}'
         )
     return seconds
+
+
+@functools.lru_cache(maxsize=256)  # `ensure()` may get the same string before every step.
+def _parse_duration(text: str) -> float | None:
+    """Seconds, rounded up to a millisecond, or None. The grammar is that of `durationMs` in the Node.js client."""
+    if (match := _DURATION.fullmatch(text)) is None:
+        return None
+    whole, fraction, unit = match.groups("")
+    ms: int = -(-int(whole + fraction) * _UNIT_MS[unit] // 10 ** len(fraction))
+    return ms / 1000 if ms < 2**53 else None
 
 
 def path_of(collection: str, name: str) -> str:

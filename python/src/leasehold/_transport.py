@@ -278,6 +278,8 @@ class Transport:
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
         self.fails_open: OrderedDict[str, bool] = OrderedDict()
         """Whether a quota's `whenUnavailable` was "allow" at its last take. The least recently used come first."""
+        self.warned_jobs: set[str] = set()
+        """The names for which `run_once` has warned of a duration's unit."""
 
     @property
     def _state(self) -> _ProcessState:

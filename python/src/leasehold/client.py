@@ -87,7 +87,10 @@ class _ClientBase:
 
 
 class Client(_ClientBase):
-    """A blocking client. Share one among threads, and keep using it after `fork`. Durations: seconds or timedelta."""
+    """A blocking client. Share one among threads, and keep using it after `fork`.
+
+    A duration is a number of seconds, a timedelta, or a string such as "250ms" or "10s".
+    """
 
     _runtime = Runtime
 

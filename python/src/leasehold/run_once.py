@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from ._config import Duration, check_seconds
+from ._config import Duration, check_name, check_seconds, log
+from ._runtime import lock
 from ._transport import Transport
 from ._watch import Work, check_renew_for
 from .errors import LeaseHeldError
@@ -16,6 +17,7 @@ from .lease import Acquisition, Grant
 T = TypeVar("T")
 
 DAY = 86400.0
+_WARNED_JOBS_MAX = 1000
 
 
 @dataclass(frozen=True)
@@ -39,9 +41,11 @@ async def run_once(
     ttl: Duration,
     holder: str | None,
 ) -> RunResult[T]:
+    given = {"at_least": at_least, "ttl": ttl}
     at_least, renew_for = check_seconds(at_least, "at_least", 0, DAY), check_renew_for(renew_for)
     # The TTL covers `at_least`, so that a crash does not cut it short.
     ttl = max(check_seconds(ttl, "ttl", 0.1, DAY), at_least)
+    _warn_of_milliseconds(transport, check_name(name), given)
     acquisition = Acquisition(transport, name, {"ttl": ttl, "holder": holder})
     try:
         try:
@@ -56,3 +60,18 @@ async def run_once(
     except BaseException:
         await acquisition.abandon()
         raise
+
+
+def _warn_of_milliseconds(transport: Transport, name: str, durations: dict[str, Duration]) -> None:
+    """A multiple of 5,000 is a usual number of milliseconds. As seconds, none up to a day is a whole hour."""
+    for option, value in durations.items():
+        if isinstance(value, int | float) and value > 0 and value % 5000 == 0:
+            with lock():
+                if name in transport.warned_jobs or len(transport.warned_jobs) >= _WARNED_JOBS_MAX:
+                    return
+                transport.warned_jobs.add(name)
+            log.warning(
+                "run_once %s: %s=%d is in seconds, so the job can be skipped for %.1f hours; "
+                'write "%ds" if you meant milliseconds, or "%ds" to keep it',
+                *(name, option, value, value / 3600, value / 1000, value),
+            )
