@@ -171,7 +171,10 @@ class TransportTest(Case):
         for endpoints, options in (
             ([], {}),
             (url[7:], {}),
-            (f"{url}/v1", {}),
+            (f"{url}/prefix?key={secret}", {}),
+            (f"{url}/a b", {}),
+            (f"{url}/a\r\nX:y", {}),
+            (f"{url}/#a", {}),
             (url.replace("//", f"//user:{secret}@"), {}),
             ([url, url.replace("http", "https")], {}),
             (url, {"credential": f"{secret}\r\nX: y"}),

@@ -11,9 +11,10 @@ import re
 import socket
 import ssl
 import time
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from ._failures import DeadlineError, is_io_failure
 from ._runtime import Runtime
@@ -29,6 +30,7 @@ _CREDENTIAL = re.compile(r"(?![\"'{])[!-~]{32,16384}")
 _TRUNCATED = re.compile(r"lh_[\w-]{0,42}|eyJ[^.]*(\.[^.]*\.?)?")
 _DURATION = re.compile(r"([0-9]{1,9})(?:\.([0-9]{1,6}))?(ms|s|m|h|d)")
 _UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_URL = re.compile(r"https?://[\w.:\[\]%-]+(/[^\x00-\x20?#\\]*)?", re.ASCII)
 _DNS_CACHE = 5.0
 
 
@@ -75,20 +77,43 @@ def path_of(collection: str, name: str) -> str:
     return f"/v1/{collection}/{segment}"
 
 
-class Endpoint:
-    """The origin of one member, and its cached addresses."""
+@dataclass(repr=False)
+class Settings:
+    """The arguments of a client that an environment variable can supply, apart from the endpoints."""
 
-    def __init__(self, url: str) -> None:
+    name: str | None
+    credential: str | None
+    credential_file: FilePath | None
+    ca: FilePath | None
+    cert: FilePath | None
+    key: FilePath | None
+    server_name: str | None
+    variables: dict[str, str] = field(default_factory=dict)
+    """For each setting that came from a variable, the name of that variable."""
+
+    def source(self, setting: str) -> str:
+        """What an error calls the setting."""
+        return self.variables.get(setting, setting)
+
+
+class Endpoint:
+    """The URL of one member, and its cached addresses."""
+
+    def __init__(self, url: str, what: str) -> None:
         try:
             parts = urlsplit(url)
             self.tls = parts.scheme == "https"
             self.host, self.port = parts.hostname or "", parts.port or (443 if self.tls else 80)
-            self.authority, self.url = parts.netloc, f"{parts.scheme}://{parts.netloc}"
-            valid = self.host.encode("idna") and re.fullmatch(r"https?://[\w.:\[\]%-]+/?", url, re.ASCII)
+            self.authority, self.prefix = parts.netloc, quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+            self.url = f"{parts.scheme}://{self.authority}{self.prefix}"
+            valid = self.host.encode("idna") and _URL.fullmatch(url)
         except (ValueError, TypeError, AttributeError):
             valid = None
         if not valid:  # The URL may contain a password, so it is not shown.
-            raise InvalidArgumentError("each endpoint must be http://HOST:PORT or https://HOST:PORT, and nothing more")
+            raise InvalidArgumentError(
+                f"each URL in {what} must be http://HOST:PORT or https://HOST:PORT, "
+                "with an optional path prefix, and without a user, query or fragment"
+            )
         self.addresses: list[tuple[socket.AddressFamily, Any]] = []
         self._resolved_until = -math.inf
         try:
@@ -123,20 +148,18 @@ class Endpoint:
 class Secrets:
     """The credential and the TLS context. Files are reread on use, at most once a second; a bad file is ignored."""
 
-    def __init__(
-        self,
-        credential: str | None,
-        credential_file: FilePath | None,
-        tls: bool,
-        tls_files: tuple[FilePath | None, FilePath | None, FilePath | None],
-    ) -> None:
+    def __init__(self, settings: Settings, tls: bool) -> None:
+        credential, credential_file = settings.credential, settings.credential_file
+        tls_files, self._source = (settings.ca, settings.cert, settings.key), settings.source
         if credential is not None and credential_file is not None:
             raise InvalidArgumentError("pass credential or credential_file, not both")
         if any(tls_files) and not tls:
             raise InvalidArgumentError("ca, cert and key need https:// endpoints")
         if tls_files[2] and not tls_files[1]:
-            raise InvalidArgumentError("key needs cert")
-        self.credential = None if credential is None else _check_credential(credential, "credential")
+            raise InvalidArgumentError(
+                "LEASEHOLD_CERT_KEY needs LEASEHOLD_CERT" if "key" in settings.variables else "key needs cert"
+            )
+        self.credential = None if credential is None else _check_credential(credential, self._source("credential"))
         self.authenticates = any(one is not None for one in (credential, credential_file, tls_files[1]))
         self.context: ssl.SSLContext | None = None
         self._credential_file, self._tls, self._tls_files = credential_file, tls, tls_files
@@ -175,20 +198,25 @@ class Secrets:
 
     def load(self) -> None:
         # Paths are left out of errors, because a secret is sometimes passed in place of its path.
-        what = "credential_file"
+        what = self._source("credential_file")
         try:
             if self._credential_file is not None:
                 with open(self._credential_file, encoding="utf-8-sig", errors="replace") as file:
                     self.credential = _check_credential(file.read(32768).strip(), what)
-            what = "ca, cert or key"
-            stats = [os.stat(path) for path in self._tls_files if path]
-            stamps = [(stat.st_ino, stat.st_size, stat.st_mtime_ns) for stat in stats]
+            stamps = []
+            for setting, path in zip(("ca", "cert", "key"), self._tls_files, strict=True):
+                if path:
+                    what = self._source(setting)
+                    stat = os.stat(path)
+                    stamps.append((stat.st_ino, stat.st_size, stat.st_mtime_ns))
             if self._tls and stamps != self._stamps:
                 ca, cert, key = self._tls_files
+                what = self._source("ca")
                 context = ssl.create_default_context(cafile=ca)
                 # Python 3.13 would reject a CA without keyUsage, which `openssl req -x509` makes and members accept.
                 context.verify_flags &= ~ssl.VERIFY_X509_STRICT
                 if cert:
+                    what = self._source("cert") + (f" or {self._source('key')}" if key else "")
                     context.load_cert_chain(cert, key, password="")  # Never prompt on the terminal.
                 self.context, self._stamps = context, stamps
             self._loaded = True

@@ -263,11 +263,12 @@ class Transport:
         secrets: Secrets,
         server_name: str | None,
         name: str | None,
+        holder: str | None,
         timeout: float,
         clock: Clock,
     ) -> None:
         self._new_runtime, self._endpoints, self._secrets = new_runtime, endpoints, secrets
-        self._server_name, self._name = server_name, name
+        self._server_name, self._name, self._holder = server_name, name, holder
         self.timeout, self.clock = timeout, clock
         self._process = _ProcessState(new_runtime(), endpoints)
         self.cluster_id: str | None = None
@@ -316,7 +317,7 @@ class Transport:
 
     @property
     def holder(self) -> str:
-        return self._name or f"{socket.gethostname()}:{os.getpid()}"
+        return self._holder or f"{socket.gethostname()}:{os.getpid()}"
 
     @property
     def closed(self) -> bool:
@@ -751,7 +752,7 @@ class Transport:
             **call.headers,
         }
         head = "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
-        return f"{call.method} {call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
+        return f"{call.method} {endpoint.prefix}{call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
 
 
 def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from ._callbacks import Callback
 from ._clock import DRIFT_MIN, Clock
-from ._config import Duration, Endpoint, FilePath, Secrets, check_name, check_seconds
+from ._config import Duration, FilePath, Secrets, Settings, check_name, check_seconds
+from ._environment import resolve
 from ._event_loop import AsyncioRuntime
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
 from ._partitions.worker import Worker
@@ -39,7 +40,7 @@ class _ClientBase:
 
     def __init__(
         self,
-        endpoints: str | Sequence[str],
+        endpoints: str | Sequence[str] | None = None,
         *,
         name: str | None = None,
         credential: str | None = None,
@@ -53,8 +54,12 @@ class _ClientBase:
     ) -> None:
         """Connects on first use.
 
+        Without `endpoints`, it reads the variables that the CLI reads: LEASEHOLD_URL (default: http://127.0.0.1:7420),
+        LEASEHOLD_CLIENT, LEASEHOLD_CREDENTIAL_FILE, LEASEHOLD_CREDENTIAL, LEASEHOLD_CA, LEASEHOLD_CERT,
+        LEASEHOLD_CERT_KEY and LEASEHOLD_TLS_SERVER_NAME. Arguments override them. With `endpoints`, it reads none.
+
         Args:
-            endpoints: The members' URLs, as a list or separated by commas.
+            endpoints: The members' URLs, as a list or separated by commas. A URL may have a path prefix.
             name: The default holder name, and the principal if authentication is off.
             credential: An API key or JWT.
             credential_file: A file that contains one. It is reread when it changes, like the next three.
@@ -65,18 +70,20 @@ class _ClientBase:
             timeout: Seconds for a call with all its retries, in addition to any `wait`.
             drift: The fraction of each grant's validity that is given up for clock error.
         """
-        urls = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-        members = [Endpoint(url) for url in dict.fromkeys(str(url).strip() for url in urls)]
-        if len({member.tls for member in members}) != 1:
-            raise InvalidArgumentError("endpoints must be one or more URLs, either all http:// or all https://")
+        settings = Settings(name, credential, credential_file, ca, cert, key, server_name)
+        members = resolve(endpoints, settings)
         if not DRIFT_MIN <= drift < 0.5:
             raise InvalidArgumentError(f"drift must be at least {DRIFT_MIN} and below 0.5; got {drift!r}")
         timeout = check_seconds(timeout, "timeout", 0.001, 3600)
-        secrets = Secrets(credential, credential_file, members[0].tls, (ca, cert, key))
+        secrets = Secrets(settings, members[0].tls)
         if self._runtime is Runtime:  # On an event loop, the first call loads them in a thread.
             secrets.load()
-        name = None if name is None else check_name(name)
-        self._transport = Transport(self._runtime, members, secrets, server_name, name, timeout, Clock(drift))
+        if settings.name is not None:
+            check_name(settings.name, settings.source("name"))
+        # LEASEHOLD_CLIENT is not the holder, because every replica of a service has the same environment.
+        self._transport = Transport(
+            self._runtime, members, secrets, settings.server_name, settings.name, name, timeout, Clock(drift)
+        )
         self._urls = [member.url for member in members]
 
     def __repr__(self) -> str:
