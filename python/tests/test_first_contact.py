@@ -9,7 +9,8 @@ from unittest import mock
 
 from support import HANG, Case, Stub, forward, response, secure_member, shared_member, temporary_directory, until
 
-from leasehold import AsyncClient, Client
+from leasehold import AsyncClient, Client, LeaseholdError
+from leasehold.middleware import WSGIRateLimit
 
 TAKEN = response(200, {"taken": 1})
 A, B, C = ("a" * 40, "b" * 40, "c" * 40)
@@ -152,3 +153,53 @@ class PrefixTest(Case):
 
         self.member.fill_pool(self.name, 2)
         asyncio.run(main())
+
+
+class ProxyTest(Case):
+    def error_for(self, reply, code="UNREACHABLE"):
+        proxy = Stub(self, lambda request: reply)
+        error = self.fails(code, self.connect(f"{proxy.url}/lh", timeout=0.05).get, "a")
+        self.assertIs(type(error), LeaseholdError)
+        self.assertIn(f"{proxy.url}/lh: ", str(error))
+        return str(error)
+
+    def test_a_redirect_is_named_and_not_followed(self):
+        target = Stub(self, lambda request: TAKEN)
+        location = target.url.replace("//", "//user:s3cret@") + "/login?state=s3cret#s3cret"
+        for status in (301, 302, 303, 307, 308):
+            message = self.error_for(response(status, "", f"Location: {location}\r\n"))
+            self.assertRegex(message, f"status {status} .* redirected the request to {target.url}/login, .*final URL")
+            self.assertNotIn("s3cret", message)
+        self.assertEqual(target.connections, 0)
+        self.assertIn("the request, and", self.error_for(response(302, "")))
+        self.assertIn("to /a?b,", self.error_for(response(302, "", "Location: /a\x1bb\r\n")))
+
+    def test_a_rejection_is_named(self):
+        self.assertRegex(self.error_for(response(401, "<html>")), "status 401 .* its own authentication; allow")
+        self.assertRegex(self.error_for(response(403, {"message": "no"})), "status 403 .* denied the request; allow")
+        self.assertIn("a proxy denied", self.error_for(response(403, {"code": "AccessDenied"}), "AccessDenied"))
+
+    def test_the_rejection_of_a_member_is_not_blamed_on_a_proxy(self):
+        member, files, _ = secure_member()
+        error = self.fails("UNAUTHENTICATED", self.connect(member.url, ca=files / "ca.crt").get, "a")
+        self.assertNotIn("proxy", str(error))
+
+    def test_a_later_failure_does_not_hide_it(self):
+        replies = [response(403, "")]
+        client = self.connect(Stub(self, lambda request: replies.pop() if replies else None).url, timeout=1)
+        self.assertIn("a proxy denied", str(self.fails("UNREACHABLE", client.get, "a")))
+
+    def test_the_middleware_treats_it_as_an_outage(self):
+        quota, statuses = self.connect(Stub(self, lambda request: response(403, "")).url).quota("q"), []
+
+        def app(environ, start_response):
+            start_response("200 OK", [])
+            return []
+
+        for choice in ("allow", "deny"):
+            limited = WSGIRateLimit(app, quota, key=None, when_unavailable=choice, when_forbidden="error")
+            with self.assertLogs("leasehold") as logs:
+                for _ in range(2):
+                    limited({"REQUEST_METHOD": "GET", "PATH_INFO": "/"}, lambda status, *_: statuses.append(status[:3]))
+            self.assertIn("a proxy denied", logs.output[0])
+        self.assertEqual(statuses, ["200", "200", "503", "503"])

@@ -23,6 +23,10 @@ class DeadlineError(NetworkError):
     """A time limit of this package has passed."""
 
 
+class ProxyError(NetworkError):
+    """A proxy has redirected or rejected the request."""
+
+
 _ALWAYS_IO = (NetworkError, ssl.SSLError, socket.gaierror)
 
 

@@ -6,6 +6,7 @@ import json
 import math
 import os
 import random
+import re
 import socket
 import time
 from collections import OrderedDict, deque
@@ -16,7 +17,7 @@ from typing import Any, Literal, Protocol
 
 from ._clock import Clock
 from ._config import Endpoint, Secrets, log
-from ._failures import DeadlineError, NetworkError, is_interruption, is_io_failure
+from ._failures import DeadlineError, NetworkError, ProxyError, is_interruption, is_io_failure
 from ._http import Connection
 from ._lanes import Lane, Lanes
 from ._refunds import Refunds
@@ -44,6 +45,7 @@ REDIALS_MAX = 2  # The immediate retries after a member has stopped. One endpoin
 _CLEANUPS_MAX = 4096
 OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
 _FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
+_REDIRECTS = (301, 302, 303, 307, 308)
 
 
 def backoff_max(failures: int, persistent: bool) -> float:
@@ -205,6 +207,8 @@ class _Sending:
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
     cuts: int = 0
     """The attempts whose connection closed before the response."""
+    proxy_error: str = ""
+    """The latest redirect or rejection by a proxy, which an attempt that fails later must not hide."""
 
     @property
     def repeats(self) -> bool:
@@ -444,6 +448,8 @@ class Transport:
                 error = failure
                 if last_response and error.code == "UNREACHABLE":  # The member that is down may not be the cause.
                     error.args = (f"{error}; {last_response}",)
+                if error.code == "UNREACHABLE" and sending.proxy_error not in str(error):
+                    error.args = (f"{error}; {sending.proxy_error}",)
             if late := await self._late_success(sending):
                 return late
             if error.code in _FAILOVER:
@@ -628,6 +634,8 @@ class Transport:
             if not is_io_failure(error):
                 raise
             sending.timed_out = isinstance(error, DeadlineError)
+            if isinstance(error, ProxyError):
+                sending.proxy_error = f"{endpoint.url}: {error}"
             if sending.connection is not None and sent is not None:
                 sending.cuts += not sending.timed_out
                 endpoint.skip(sending.connection.address)
@@ -717,7 +725,9 @@ class Transport:
     ) -> Reply:
         """`earlier`: another attempt may have been executed."""
         status, headers, content = response
-        reply = Reply(status, headers, _decode(call, status, content), sent, earlier)
+        reply = Reply(status, headers, _decode(call, status, headers, content), sent, earlier)
+        if status in (401, 403) and reply.code not in ("UNAUTHENTICATED", "FORBIDDEN"):  # A proxy's own `code`.
+            reply.body["detail"] = f"{endpoint.url}: {_foreign_response(status, headers)}"
         if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
             call.maybe_executed = False
         cluster_id = reply.body.get("clusterId")
@@ -755,7 +765,7 @@ class Transport:
         return f"{call.method} {endpoint.prefix}{call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
 
 
-def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:
+def _decode(call: Call, status: int, headers: dict[str, str], content: bytes) -> dict[str, Any]:
     """Parses a body. A response that no member would send, such as a proxy's error page, counts as no response."""
     if status == 304 and "If-None-Match" in call.headers:
         return {}
@@ -772,4 +782,23 @@ def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:
             return body
         if status == 200 and all(isinstance(body.get(name), int) for name in call.expect):
             return body
-    raise NetworkError(f"the response with status {status} is not from a Leasehold member")
+    raise (ProxyError if status in (*_REDIRECTS, 401, 403) else NetworkError)(_foreign_response(status, headers))
+
+
+def _foreign_response(status: int, headers: dict[str, str]) -> str:
+    """Describes a response that no member would send."""
+    detail = f"the response with status {status} is not from a Leasehold member"
+    if status in _REDIRECTS:
+        # The userinfo and the query of a login page's URL may contain secrets.
+        location = re.split(r"[?#;]", re.sub(r"//[^/]*@", "//", headers.get("location", "")))[0]
+        target = f" to {re.sub(r'[^!-~]', '?', location):.200}" if location else ""
+        return (
+            f"{detail}: a proxy redirected the request{target}, and the client follows no redirect; "
+            "use the final URL as the endpoint, or exempt the API from the proxy's login"
+        )
+    if status in (401, 403):
+        return (
+            f"{detail}: a proxy {'requires its own authentication' if status == 401 else 'denied the request'}; "
+            "allow this client and its Authorization header at the proxy, or use a member's URL as the endpoint"
+        )
+    return detail
