@@ -52,6 +52,7 @@ class InterruptionTest(Case):
     def assert_clean(self, client, name, where):
         self.assertIsNone(client.get(name), where)
         state = client._transport._state
+        self.assertEqual((state.activity.running(), state.activity.held()), ([], []), where)
         lanes = [lane for lane in vars(state.lanes).values() if isinstance(lane, _lanes.Lane)]
         self.assertEqual([lane for lane in lanes if lane.admitted or lane.queue] + [*state.lanes._by_target], [], where)
         opened = {one for one in _http._connections if one._socket.fileno() >= 0} - self.others

@@ -7,10 +7,13 @@ every `except OSError` in this package re-raises unless `is_io_failure` holds.
 from __future__ import annotations
 
 import functools
+import inspect
+import itertools
 import signal
 import socket
 import ssl
 import traceback
+from types import CodeType
 
 _PACKAGES_CALLED = {__package__, "json", "socket", "ssl", "gevent", "eventlet"}
 
@@ -48,11 +51,34 @@ def is_interruption(error: BaseException) -> bool:
 
 def is_from_signal_handler(error: BaseException) -> bool:
     """Whether an installed signal handler raised it. Unlike `is_interruption`, it also works on application code."""
-    codes = {frame.f_code for frame, _line in traceback.walk_tb(error.__traceback__)}
+    return not _handler_codes().isdisjoint(frame.f_code for frame, _line in traceback.walk_tb(error.__traceback__))
+
+
+def in_signal_handler() -> bool:
+    """Whether a signal handler is on the stack.
+
+    A handler may have uninstalled itself, so it is recognized by its arguments: a number and the frame below its own.
+    If it has deleted them, it counts if it is installed.
+    """
+    frame = inspect.currentframe()
+    while frame is not None:
+        names, rest, _, variables = inspect.getargvalues(frame)
+        values = [variables[name] for name in names if name in variables]
+        if rest in variables and type(variables[rest]) is tuple:
+            values += variables[rest]
+        if any(type(number) is int and below is frame.f_back for number, below in itertools.pairwise(values)):
+            return True
+        if any(name and name not in variables for name in (*names, rest)) and frame.f_code in _handler_codes():
+            return True
+        frame = frame.f_back
+    return False
+
+
+def _handler_codes() -> set[CodeType | None]:
+    codes: set[CodeType | None] = set()
     for number in signal.valid_signals():
         handler: object = signal.getsignal(number)
         while isinstance(handler, functools.partial):
             handler = handler.func
-        if any(getattr(one, "__code__", None) in codes for one in (handler, type(handler).__call__)):
-            return True
-    return False
+        codes.update(getattr(one, "__code__", None) for one in (handler, type(handler).__call__))
+    return codes

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 from ._config import Endpoint
 from ._failures import DeadlineError, NetworkError, is_io_failure
-from ._runtime import Runtime, run
+from ._runtime import Runtime, lock, run
 
 T = TypeVar("T")
 
@@ -107,7 +107,13 @@ class Connection:
 
     def close(self) -> None:
         self._idle_until = 0.0
-        self._socket.close()
+        with lock():
+            self._socket.close()
+
+    def shut_down(self) -> None:
+        """Makes an exchange fail at once, from any thread."""
+        with lock(), contextlib.suppress(OSError):  # Without the lock, the descriptor could be closed and reused.
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def reusable(self) -> bool:
         """Whether it was used recently, and the peer has neither closed it nor sent anything since."""

@@ -36,6 +36,10 @@ class Refunds:
         """Set while the thread runs."""
         self._flushed_at = math.inf
 
+    @property
+    def busy(self) -> bool:
+        return self._wakeup is not None
+
     def add(self, what: str, job: Job) -> None:
         with lock():
             if len(self._jobs) >= _JOBS_MAX:

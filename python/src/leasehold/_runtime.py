@@ -36,6 +36,11 @@ def lock() -> _thread.RLock:
     return _locks.get(pid) or _locks.setdefault(pid, _thread.RLock())
 
 
+def holds_lock() -> bool:
+    """Whether this thread is inside `with lock()`, as a signal handler or a finalizer can be."""
+    return bool(lock()._is_owned())  # type: ignore[attr-defined]
+
+
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Completes a coroutine that uses the blocking runtime."""
     try:

@@ -9,12 +9,14 @@ import random
 import re
 import socket
 import time
+import weakref
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Literal, Protocol
 
+from ._activity import Activity
 from ._clock import Clock
 from ._config import Endpoint, Secrets, log
 from ._failures import DeadlineError, NetworkError, ProxyError, is_interruption, is_io_failure
@@ -64,6 +66,30 @@ class Observer(Protocol):
 
     def why_waiting(self) -> str | None:
         """For the warning about a wait that goes on through an outage. None if the outage is about to end the wait."""
+
+
+class Abort:
+    """Lets another thread end a call with CLOSED, even in the middle of a long poll."""
+
+    def __init__(self) -> None:
+        self.requested = False
+        self.waiter: Wakeup | None = None
+        self.sending: weakref.ref[_Sending] | None = None
+
+    def request(self) -> None:
+        """Wakes the call where it waits now. Repeat it until the call has ended: it may have been about to wait."""
+        with lock():
+            self.requested = True
+            if self.waiter is not None:
+                self.waiter.set()
+            if self.sending is not None and (sending := self.sending()) is not None:
+                sending.caller.set()
+                if (connection := sending.connection) is not None:
+                    connection.shut_down()
+
+
+def _closed_error() -> LeaseholdError:
+    return LeaseholdError("CLOSED", "the client is closed; create a new one")
 
 
 @dataclass
@@ -119,6 +145,11 @@ class Call:
     """For `clean_up`, which may succeed after its caller has left."""
     on_late_success: Callable[[Reply], None] | None = None
     """For a logged call. A thread reads its late replies as they arrive, until it is superseded, even if it fails."""
+    abort: Abort | None = None
+
+    def check_not_aborted(self) -> None:
+        if self.abort is not None and self.abort.requested:
+            raise _closed_error()
 
 
 @dataclass
@@ -241,6 +272,7 @@ class _ProcessState:
         self.answered_at = dict.fromkeys(endpoints, -math.inf)  # The last response below 500, or late handshake.
         self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
         self.lanes = Lanes()
+        self.activity = Activity()
         self.refunds = Refunds(len(endpoints))
         self.warned_at = -math.inf
         self.budget = 10.0
@@ -304,6 +336,10 @@ class Transport:
         return self._state.lanes
 
     @property
+    def activity(self) -> Activity:
+        return self._state.activity
+
+    @property
     def refunds(self) -> Refunds:
         return self._state.refunds
 
@@ -325,11 +361,11 @@ class Transport:
 
     @property
     def closed(self) -> bool:
-        return self._closed
+        return self._closed or self.activity.closing
 
     def check_open(self) -> None:
-        if self._closed:
-            raise LeaseholdError("CLOSED", "the client is closed; create a new one")
+        if self.closed:
+            raise _closed_error()
 
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
@@ -343,10 +379,13 @@ class Transport:
         """
         lanes, wait = self._state.lanes, _Wait(self.runtime.wakeup(), wait_end)
         call.persistent, timeout = True, self.timeout if timeout is None else timeout
+        if call.abort is not None:
+            call.abort.waiter = wait.waiter
         try:
             try:
                 lanes.add_waiter(wait.waiter, target)
                 while not lanes.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
+                    call.check_not_aborted()
                     await wait.waiter.wait(wait_end - time.monotonic())
                 while True:
                     reply = await self._send(call, max(0.0, wait_end - time.monotonic()) + timeout, False, wait)
@@ -365,6 +404,8 @@ class Transport:
         lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
         meter = StallMeter(runtime, call.expires, call.superseded)
         sending = _Sending(call, meter, lanes, lane, runtime.wakeup(), meter.now() + timeout, wait)
+        if call.abort is not None:
+            call.abort.sending = weakref.ref(sending)
         try:
             reply = await self._retry(sending, cleanup)
             if sending.unanswered:  # Each attempt has released everything else.
@@ -403,6 +444,7 @@ class Transport:
                 code = "OVERLOADED" if sending.deadline == sending.call.not_after else "UNREACHABLE"
                 detail = f"all {lane.size} of this client's connections for such requests are waiting for a response"
                 raise LeaseholdError(code, detail, retryable=True)
+            sending.call.check_not_aborted()
             await sending.runtime.wait(sending.caller, left)
 
     async def _retry(self, sending: _Sending, cleanup: bool) -> Reply:
@@ -413,7 +455,9 @@ class Transport:
         last_response, any_timed_out = "", False
         while True:
             await self._admit(sending)
-            if not cleanup:
+            call.check_not_aborted()
+            # While a drain closes the client, `renew_for` still covers the work that is stopping.
+            if not cleanup and (self._closed or not (call.renewal and call.background)):
                 self.check_open()
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
@@ -445,6 +489,7 @@ class Transport:
                 error = reply.error()
                 last_response = f"{endpoint.url} last responded with {error}"
             except LeaseholdError as failure:
+                call.check_not_aborted()  # The member is not at fault.
                 error = failure
                 if last_response and error.code == "UNREACHABLE":  # The member that is down may not be the cause.
                     error.args = (f"{error}; {last_response}",)
@@ -513,15 +558,18 @@ class Transport:
                 call.on_success()
             return reply
 
-        return await self.runtime.complete(send, timeout, CLEANUP_TIMEOUT)
+        return await (Runtime() if call.background else self.runtime).complete(send, timeout, CLEANUP_TIMEOUT)
 
-    async def flush(self, limit: int = _CLEANUPS_MAX) -> None:
+    async def flush(self, limit: int = _CLEANUPS_MAX, background: bool = False) -> None:
         """Repeats the cleanups that failed, until one fails again."""
         cleanups = self._state.cleanups
         for _ in range(limit):
             with lock():
                 call = cleanups.popleft() if cleanups else None
-            if call is None or isinstance(await self.clean_up(call), LeaseholdError):
+            if call is None:
+                return
+            call.background = background
+            if isinstance(await self.clean_up(call), LeaseholdError):
                 return
 
     async def close(self) -> None:
@@ -530,11 +578,15 @@ class Transport:
             await self.flush()
             await self.refunds.flush(self.runtime)
         finally:
-            with lock():
-                self._closed = True
-                for idle in self._state.idle.values():
-                    while idle:
-                        idle.pop().close()
+            self.disconnect()
+
+    def disconnect(self) -> None:
+        """The last step of closing. From now on, only cleanups are sent."""
+        with lock():
+            self._closed = True
+            for idle in self._state.idle.values():
+                while idle:
+                    idle.pop().close()
 
     def _pay_for_retry(self, sending: _Sending, delay: float, outage: bool) -> float:
         """The delay before a retry, or infinity if the budget allows none. An empty budget still allows one per second.

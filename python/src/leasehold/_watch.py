@@ -140,6 +140,8 @@ class Watch:
 
     def hint(self, reason: str) -> str | None:
         """What to do about a loss for this reason."""
+        if reason == "closed":
+            return "the client's drain has reached its deadline: stop the work, or raise drain"
         if reason not in ("expired", "unreachable"):
             return None
         with lock():
@@ -229,6 +231,8 @@ class Watch:
             signal = lost = grant.loss() if left == 0 else None
             if lost is None and self._latest.renew_for is not None and (self._limit() <= 0 or self._closed):
                 signal = LeaseLostError(grant.name, grant.token, "expired", self.hint("expired"), left)
+            if lost is None and grant.recalled:
+                signal = grant.loss()
             listeners = []
             if signal is not None:
                 listeners, self._listeners = self._listeners, []
@@ -254,7 +258,9 @@ class Watch:
     def _send_due(self, left: float) -> None:
         now = time.monotonic()
         if self._limit() > 0 and not self._closed and left <= _RENEW_AT * self._grant.ttl and now >= self._renew_at:
-            self._renew_at = math.inf if self.renewers.submit(self._renew) else now + self._grant.ttl / 10
+            drain = self._grant.activity.drain
+            submitted = self.renewers.submit(self._renew) or (drain is not None and drain.defer(self._renew))
+            self._renew_at = math.inf if submitted else now + self._grant.ttl / 10
         if self._listeners and now >= self._check_at and self.checkers.submit(self._check):
             self._check_at = math.inf
 

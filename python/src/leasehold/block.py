@@ -28,7 +28,7 @@ def _hold(acquisition: Acquisition) -> Iterator[Lease]:
     # reference cycle, and would keep the lease until the next garbage collection.
     try:
         grant = run(acquisition.acquire())
-        grant.watch.start_work(Work(acquisition.renew_for))
+        grant.begin_block(Work(acquisition.renew_for))
         yield Lease(grant)
         run(grant.finish(report_loss=True))
     except BaseException:
@@ -45,7 +45,7 @@ class _AsyncHold:
     async def __aenter__(self) -> AsyncLease:
         try:
             self._grant = await self._acquisition.acquire()
-            self._grant.watch.start_work(Work(self._acquisition.renew_for))
+            self._grant.begin_block(Work(self._acquisition.renew_for))
             return AsyncLease(self._grant)
         except BaseException:
             await self._acquisition.abandon()

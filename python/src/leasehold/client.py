@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 from ._callbacks import Callback
 from ._clock import DRIFT_MIN, Clock
 from ._config import Duration, FilePath, Secrets, Settings, check_name, check_seconds
+from ._drain import close
 from ._environment import resolve
 from ._event_loop import AsyncioRuntime
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
-from ._partitions.worker import Worker
+from ._partitions.worker import partitions
 from ._runtime import Runtime, run
 from ._takes import Admission
 from ._transport import Transport
@@ -186,7 +187,7 @@ class Client(_ClientBase):
             cleanup=cleanup,
             on_error=on_error,
         )
-        run(Worker(self._transport, options).run())
+        run(partitions(self._transport, options))
 
     def run_once(
         self,
@@ -244,9 +245,18 @@ class Client(_ClientBase):
         """Like `update_quota`, for a pool. It needs `pool:read` and `pool:set`."""
         return run(update_pool(self._transport, name, if_version, update))
 
-    def close(self) -> None:
-        """Closes the connections. Leases that are still held can be released, but are no longer renewed."""
-        run(self._transport.close())
+    def close(self, *, drain: Duration | None = None) -> None:
+        """Closes the client. Without `drain`, leases that are still held can be released, but are no longer renewed.
+
+        With `drain`, it shuts a service down. `lead` and `partitions` return after their running rounds, `run_once`
+        starts no job, and other work runs on. Once no work, lease or acquire with a finite wait is left, or after
+        `drain`, the client closes: remaining work gets the loss signal, and has 2 s to end and release its lease.
+        Leases without a block are released at once. No lease is released under a running block, round or job.
+
+        A call during a drain waits for it, and does not change it. In a signal handler, or in this client's own work,
+        the call returns at once instead. The process does not exit before the drain has finished.
+        """
+        run(close(self._transport, drain))
 
     def __enter__(self) -> Client:
         return self
@@ -325,7 +335,7 @@ class AsyncClient(_ClientBase):
             cleanup=cleanup,
             on_error=on_error,
         )
-        await Worker(self._transport, options).run()
+        await partitions(self._transport, options)
 
     async def run_once(
         self,
@@ -370,9 +380,9 @@ class AsyncClient(_ClientBase):
         """See `Client.update_pool`."""
         return await update_pool(self._transport, name, if_version, update)
 
-    async def close(self) -> None:
-        """See `Client.close`."""
-        await self._transport.close()
+    async def close(self, *, drain: Duration | None = None) -> None:
+        """See `Client.close`. Canceling the task does not stop a drain."""
+        await close(self._transport, drain)
 
     async def __aenter__(self) -> AsyncClient:
         return self

@@ -19,13 +19,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Literal, NoReturn, TypedDict
 
+from ._activity import Operation
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import Duration, check_name, check_seconds, log, path_of
 from ._runtime import call_on_loop, lock, run
 from ._sequences import RequestId
 from ._stalls import SupersededError
 from ._term import Start, Term, current_term
-from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Call, Reply, Transport, jitter
+from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Abort, Call, Reply, Transport, jitter
 from ._watch import Backup, Watch, Work, check_renew_for
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
@@ -33,6 +34,7 @@ Decision = Literal["again", "stop"]
 Round = Callable[[], Awaitable[Decision]]
 LossCallback = Callable[[LeaseLostError], object]
 _GRANT = ("token", "ttlMs", "remainingMs")
+_DRAIN_POLL = 0.05
 
 
 class LeaseOptions(TypedDict, total=False):
@@ -91,6 +93,12 @@ class Grant:
         self.keep_until = -math.inf
         """For `run_once`: after the release, the cluster keeps the lease held until this `time.monotonic()`."""
         self.term: Term | None = None
+        self.activity = transport.activity
+        self.has_owner = False
+        """Whether a block, job or loop will release it. A drain releases the others, once they have no `blocks`."""
+        self.blocks: set[Operation] = set()
+        self.recalled = False
+        """A drain has reached its deadline. The application sees a loss, but the grant lasts while the work stops."""
         self.watch = Watch(self)
 
     def remaining(self) -> float:
@@ -108,8 +116,34 @@ class Grant:
             raise self.loss()
         return left
 
+    def usable(self) -> float:
+        """`remaining`, as the application sees it."""
+        return 0.0 if self.recalled else self.remaining()
+
+    def check_usable(self) -> float:
+        left = self.check()
+        if self.recalled:
+            raise self.loss()
+        return left
+
+    def begin_block(self, work: Work, step: Operation | None = None) -> None:
+        """Starts a `with` block, which `finish` ends. A `step` releases nothing, and `end_block` ends it."""
+        block = step or Operation("block", self.name)
+        with lock():
+            if self.recalled:  # The drain may be releasing it.
+                raise self.loss()
+            self.has_owner = self.has_owner or step is None
+            self.blocks.add(block)
+            self.activity.begin(block)
+        self.watch.start_work(work)
+
+    def end_block(self, block: Operation) -> None:
+        with lock():
+            self.activity.end(block)
+            self.blocks.discard(block)
+
     def loss(self) -> LeaseLostError:
-        reason = str(self._reason)
+        reason = self._reason or "closed"  # Without a reason, it is only recalled.
         return LeaseLostError(self.name, self.token, reason, self.watch.hint(reason))
 
     def extend(self, reply: Reply) -> bool:
@@ -169,7 +203,7 @@ class Grant:
 
         In the background, not even a stall extends the timeout, which is the limit of `renew_for`.
         """
-        left = self.check()
+        left = self.check() if background else self.check_usable()
         within, backup = min(timeout, left), Backup()
 
         def is_done() -> bool:
@@ -206,7 +240,7 @@ class Grant:
         """With `yields`, other tasks run even if no renewal is due. They may have leases of their own to renew."""
         longest = validity_ms(round(self.ttl * 1000), DRIFT_MIN) / 1000
         seconds = check_seconds(duration, "the argument of ensure()", 0, longest)
-        due = (left := self.check()) < seconds or self._early_renewal_is_due(left)
+        due = (left := self.check_usable()) < seconds or self._early_renewal_is_due(left)
         if yields and not due:
             await asyncio.sleep(0)
         with lock():
@@ -243,7 +277,10 @@ class Grant:
         self.failed_renewals.add(slow)
         raise slow
 
-    async def release(self, timeout: float = math.inf) -> bool:
+    async def release(self, timeout: float = math.inf, background: bool = False) -> bool:
+        return await self.activity.track(Operation("release", self.name), lambda: self._release(timeout, background))
+
+    async def _release(self, timeout: float, background: bool) -> bool:
         with lock():
             valid = self.remaining() > 0
             if self._pid != os.getpid():
@@ -251,11 +288,12 @@ class Grant:
             # It ends locally first: the next holder may start before the reply arrives.
             self._reason = self._reason or "released"
             self._kept = valid if self._kept is None else self._kept
+            self.activity.remove_grant(self)
         self.watch.update()
         if self._ended_on_cluster:
             return self._kept
         call = self._call("release")
-        call.current_fields, call.final = self._keep_fields, ("UPGRADE_PENDING",)
+        call.current_fields, call.final, call.background = self._keep_fields, ("UPGRADE_PENDING",), background
         reply = await self.transport.clean_up(call, min(timeout, self.transport.timeout))
         if isinstance(reply, LeaseholdError):
             raise reply
@@ -290,6 +328,9 @@ class Grant:
         except asyncio.CancelledError:
             self._finished = True  # The release is done, or continues in a task of its own.
             raise
+        finally:
+            for block in list(self.blocks):
+                self.end_block(block)
         self._finished = True
         if report_loss and (not self._kept or self._pid != os.getpid()):
             self.check()
@@ -299,7 +340,8 @@ class Acquisition:
     """One acquire. It remembers its grant, so that an exception on the way back to the caller cannot strand it."""
 
     def __init__(self, transport: Transport, name: str, options: LeaseOptions, block: bool = False) -> None:
-        self.transport, self.request = transport, Request(name, **options)
+        """With `block`, the caller releases the grant after its work, so a drain does not."""
+        self.transport, self.request, self._block = transport, Request(name, **options), block
         self._grant: Grant | None = None
         self.renew_for: float | None = None
         if self.request.renew_for is not None:
@@ -309,7 +351,12 @@ class Acquisition:
                 )
             self.renew_for = check_renew_for(self.request.renew_for)
 
-    async def acquire(self) -> Grant:
+    async def acquire(self, kind: Literal["acquire", "campaign"] = "acquire") -> Grant:
+        wait, abort = check_seconds(self.request.wait, "wait"), Abort()
+        operation = Operation(kind, self.request.name, kind == "acquire" and wait < math.inf, abort)
+        return await self.transport.activity.track(operation, lambda: self._acquire(wait, abort))
+
+    async def _acquire(self, wait: float, abort: Abort) -> Grant:
         transport, request = self.transport, self.request
         path = path_of("leases", request.name)
         body = {
@@ -320,7 +367,7 @@ class Acquisition:
             "meta": request.meta,
             "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
         }
-        wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
+        wait_end, pid = time.monotonic() + wait, os.getpid()
         await transport.flush(limit=8)
         while True:
             request_id = RequestId(transport.sequences, transport.cluster_id)
@@ -328,12 +375,17 @@ class Acquisition:
             cancel = Call("POST", f"{path}/cancel", None, headers, persistent=True, on_success=request_id.acknowledge)
             # A wait that is too long for one request has no limit at the cluster, and is canceled when it ends.
             forever = wait_end - time.monotonic() > WAIT_MAX or None
-            call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT)
+            call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT, abort=abort)
             may_queue = time.monotonic() < wait_end
             try:
-                self._grant = await _acquire_once(transport, request, call, request_id, wait_end)
+                grant = await _acquire_once(transport, request, call, request_id, wait_end)
+                with lock():
+                    transport.check_open()  # Work must not begin under a lease that cannot be renewed.
+                    grant.check()
+                    self._grant, grant.has_owner = grant, self._block
+                    grant.activity.add_grant(grant)
                 request_id.acknowledge()  # From here on, `abandon` releases the grant by its token.
-                return self._grant
+                return grant
             except BaseException as error:
                 if not call.maybe_executed:
                     request_id.acknowledge()
@@ -390,8 +442,6 @@ async def _acquire_once(
         except LeaseLostError:
             call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
             raise
-    transport.check_open()  # Work must not begin under a lease that cannot be renewed.
-    grant.check()
     return grant
 
 
@@ -399,11 +449,27 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
     """`work` is called once for each grant, so that all of its rounds get the same lease object."""
     ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
     needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
+    activity = acquisition.transport.activity
     try:
-        while True:
+        await activity.track(Operation("lead", acquisition.request.name), lambda: _lead(acquisition, needed, work))
+    except LeaseholdError as error:
+        if not (activity.closing and is_caused_by_close(error)):
+            raise
+
+
+def is_caused_by_close(error: LeaseholdError) -> bool:
+    return error.code == "CLOSED" or (isinstance(error, LeaseLostError) and error.reason == "closed")
+
+
+async def _lead(acquisition: Acquisition, needed: float, work: Callable[[Grant], Round]) -> None:
+    activity = acquisition.transport.activity
+    try:
+        while not activity.draining:
             try:
-                grant = await acquisition.acquire()
+                grant = await acquisition.acquire("campaign")
             except LeaseholdError as error:
+                if activity.draining and error.code == "CLOSED":
+                    return
                 if not error.retryable and error.code != "LEASE_LOST":
                     raise
                 if error.code != "LEASE_HELD":
@@ -416,18 +482,22 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
                 await grant.finish(report_loss=stopped)
                 if stopped:
                     return
-            await acquisition.transport.runtime.sleep(jitter.uniform(0.5, 1.0))
+            campaign_at = time.monotonic() + jitter.uniform(0.5, 1.0)
+            while not activity.draining and time.monotonic() < campaign_at:
+                await acquisition.transport.runtime.sleep(_DRAIN_POLL)
     except BaseException:
         await acquisition.abandon()
         raise
 
 
 async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for: float | None, work: Round) -> bool:
-    """Returns True if the work stopped, and False if the lease was lost or could not be renewed."""
-    while True:
+    """Returns True if the work stopped, and False in a drain, or if the lease was lost or could not be renewed."""
+    while not grant.activity.draining:
         try:
             term.begin_round()
             await grant.ensure(needed)
+            if grant.activity.draining:
+                break
             grant.transport.check_open()
             if renew_for is None:
                 decision = await work()
@@ -445,13 +515,15 @@ async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for:
             lost = isinstance(error, LeaseLostError) and error.token == grant.token and error.reason != "forked"
             if not lost and not (error in grant.failed_renewals and error.retryable):
                 raise
-            log.warning("leading %s: %s", grant.name, error)
+            if not is_caused_by_close(error):  # The drain has warned.
+                log.warning("leading %s: %s", grant.name, error)
             return False
         if decision == "stop":
             return True
         if decision != "again":
             raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
         await grant.transport.runtime.sleep(0)
+    return False
 
 
 async def _wait_lost(grant: Grant, timeout: Duration | None) -> LeaseLostError | None:
@@ -493,19 +565,28 @@ class Renewal:
 
     def __init__(self, grant: Grant, duration: Duration) -> None:
         self._grant, self._work = grant, Work(check_renew_for(duration))
+        self._block = Operation("block", grant.name)
 
     def __enter__(self) -> None:
         try:
-            self._grant.watch.start_work(self._work)
+            self._grant.begin_block(self._work, self._block)
             self._grant.check()
         except BaseException:
-            self._grant.watch.end_work(self._work)
+            self._end()
             raise
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
-        self._grant.watch.end_work(self._work)
+        try:
+            self._end()
+        except BaseException:
+            self._end()  # A signal handler may have interrupted the first.
+            raise
         if error is None and self._grant.remaining() == 0 and (loss := self._grant.loss()).reason != "released":
             raise loss
+
+    def _end(self) -> None:
+        self._grant.watch.end_work(self._work)
+        self._grant.end_block(self._block)
 
     async def __aenter__(self) -> None:
         self.__enter__()
@@ -529,16 +610,16 @@ class _LeaseBase:
     @property
     def remaining(self) -> float:
         """Seconds of validity left, by the local clocks. 0 once the lease has ended."""
-        return self._grant.remaining()
+        return self._grant.usable()
 
     @property
     def valid(self) -> bool:
         """Whether any validity is left. Once false, it stays false."""
-        return self._grant.remaining() > 0
+        return self._grant.usable() > 0
 
     def check(self) -> None:
         """Raises `LeaseLostError` unless the lease is valid. It sends nothing."""
-        self._grant.check()
+        self._grant.check_usable()
 
     def renew_for(self, duration: Duration) -> Renewal:
         """Renews the lease in the background while a `with` block runs, for at most `duration`.
@@ -585,7 +666,7 @@ class Lease(_LeaseBase):
 
     def __enter__(self) -> Lease:
         try:
-            self._grant.watch.start_work(Work())
+            self._grant.begin_block(Work())
             return self
         except BaseException:
             run(self._grant.finish(report_loss=False))
@@ -624,7 +705,7 @@ class AsyncLease(_LeaseBase):
         return _on_lost(self._grant, callback, functools.partial(call_on_loop, loop), loop)
 
     async def __aenter__(self) -> AsyncLease:
-        self._grant.watch.start_work(Work())
+        self._grant.begin_block(Work())
         return self
 
     async def __aexit__(self, error: type[BaseException] | None, *_: object) -> None:

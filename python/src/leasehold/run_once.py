@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from ._activity import Operation
 from ._config import Duration, check_name, check_seconds, log
 from ._runtime import lock
 from ._transport import Transport
@@ -46,7 +47,18 @@ async def run_once(
     # The TTL covers `at_least`, so that a crash does not cut it short.
     ttl = max(check_seconds(ttl, "ttl", 0.1, DAY), at_least)
     _warn_of_milliseconds(transport, check_name(name), given)
-    acquisition = Acquisition(transport, name, {"ttl": ttl, "holder": holder})
+    acquisition = Acquisition(transport, name, {"ttl": ttl, "holder": holder}, block=True)
+    job = Operation("job", name)
+    return await transport.activity.track(job, lambda: _run(acquisition, work, at_least, renew_for))
+
+
+async def _run(
+    acquisition: Acquisition, work: Callable[[Grant], Awaitable[T]], at_least: float, renew_for: float
+) -> RunResult[T]:
+    activity = acquisition.transport.activity
+    # This is the only check: once the acquire is sent, other replicas may skip the job because of it.
+    if activity.draining and not activity.finished:
+        return RunResult(ran=False, value=None)
     try:
         try:
             grant = await acquisition.acquire()

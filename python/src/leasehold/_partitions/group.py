@@ -21,7 +21,7 @@ from .._timers import Workers
 from .._transport import CLEANUP_TIMEOUT, Call, Transport
 from .._watch import Work
 from ..errors import LeaseHeldError, LeaseholdError
-from ..lease import Acquisition, Grant
+from ..lease import Acquisition, Grant, LeaseOptions
 from ..lease_info import LeaseHolder, get
 from .jobs import Jobs
 from .options import Options
@@ -199,7 +199,8 @@ class Group:
 
     async def _try_acquire(self, name: str, slots: int, meta: str | None = None) -> Grant | None:
         ttl, holder = self._options.ttl, self._options.holder
-        acquisition = Acquisition(self._transport, name, {"ttl": ttl, "holder": holder, "slots": slots, "meta": meta})
+        options: LeaseOptions = {"ttl": ttl, "holder": holder, "slots": slots, "meta": meta}
+        acquisition = Acquisition(self._transport, name, options, block=True)
         try:
             grant = await acquisition.acquire()
             grant.watch.warned = True  # The loss of a partition goes to `on_error` instead.

@@ -72,7 +72,7 @@ class Tenure:
     def should_cancel(self) -> bool:
         """Whether the lease was lost under the running call of a task."""
         cancelable = self._task is not None and not self.canceled and self._call_began == "under the lease"
-        return cancelable and self.abandoned and self.grant.loss().reason != "released"
+        return cancelable and self.grant.usable() == 0 and self.grant.loss().reason != "released"
 
     def end(self) -> None:
         """Asks the running call to end, and starts no further round."""
@@ -196,7 +196,7 @@ class Tenure:
     def _begin_call(self) -> None:
         self._first_call_at = min(self._first_call_at, time.monotonic())
         self.grant.watch.replace_work(NO_CALL, self._work)
-        self._call_began = "under the lease" if self.grant.remaining() > 0 else "after the lease"
+        self._call_began = "under the lease" if self.grant.usable() > 0 else "after the lease"
 
     async def _call(self, callback: Callback, *args: object) -> object:
         """Follows `_begin_call`, with no wait between them."""

@@ -20,6 +20,7 @@ import time
 from functools import partial
 from typing import Literal
 
+from .._activity import Operation
 from .._runtime import lock
 from .._stalls import SupersededError
 from .._transport import CLEANUP_TIMEOUT, Transport, jitter
@@ -40,9 +41,16 @@ _REJOIN_MIN, _REJOIN_TTLS = 60.0, 6
 _TICK = 0.05  # `stop` is polled: `Event.wait` takes a lock, on which a signal handler's `set` would deadlock.
 
 
+async def partitions(transport: Transport, options: Options) -> None:
+    if not transport.activity.draining:
+        # The worker's jobs copy the context, so it is created inside the operation.
+        await transport.activity.track(Operation("partitions", options.name), lambda: Worker(transport, options).run())
+
+
 class Worker:
     def __init__(self, transport: Transport, options: Options) -> None:
         self._transport, self.options, self._pid = transport, options, os.getpid()
+        self._activity = transport.activity
         self.jobs = (AsyncioJobs if options.is_async else Jobs)(self.fail)
         self.gate = _thread.RLock()
         """Tenures take it before the shared lock, so that a renewal waits behind one of them, not a thousand."""
@@ -86,7 +94,8 @@ class Worker:
             raise self._failure
 
     def _is_asked_to_stop(self) -> bool:
-        return self._stopping or (self.options.stop is not None and self.options.stop.is_set())
+        stop = self.options.stop
+        return self._stopping or self._activity.draining or (stop is not None and stop.is_set())
 
     def is_stopping(self) -> bool:
         if self._is_asked_to_stop():
@@ -147,7 +156,10 @@ class Worker:
         await self._transport.runtime.sleep(_TICK)
 
     async def _shut_down(self) -> None:
-        """Waits for each call while its lease lasts, and briefly after that. A second interruption ends the wait."""
+        """Waits for each call while its lease lasts, and briefly after that.
+
+        A second interruption ends the wait, and so does the end of `close(drain=...)`.
+        """
         self.stop()
         deadline = time.monotonic() + CLEANUP_TIMEOUT
         try:
@@ -165,7 +177,7 @@ class Worker:
                     self.fail(error)
                 if self._polling or not all(tenure.abandoned for tenure in self._unfinished()):
                     deadline = time.monotonic() + CLEANUP_TIMEOUT
-                elif time.monotonic() >= deadline:
+                if time.monotonic() >= deadline or self._activity.finished:
                     for tenure in self._unfinished():
                         tenure.cancel()
                     return

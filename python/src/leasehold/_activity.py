@@ -1,0 +1,119 @@
+"""What one client is doing in one process: its running operations, its leases, and how far it has closed.
+
+| state    | begins                                          | the client                                           |
+|----------|-------------------------------------------------|------------------------------------------------------|
+| open     |                                                 | works normally                                       |
+| draining | with `close(drain=...)`                         | stops `lead` and `partitions`, and starts no job     |
+| closing  | once it is no longer `busy`, or at the deadline | signals a loss, releases, and sends no other request |
+| finished | once all is released, or 2 s later              | is closed, as after a plain `close()`                |
+
+Each state's flag stays true in the later ones. `_drain.py` acts on them. `renew_for` renews until the last.
+"""
+
+from __future__ import annotations
+
+import contextvars
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, TypeVar
+
+from ._runtime import lock
+
+if TYPE_CHECKING:
+    from ._drain import Drain
+    from ._transport import Abort
+    from .lease import Grant
+
+T = TypeVar("T")
+
+_PRUNE_MIN = 64
+_WORK = ("lead", "partitions", "job", "block")
+
+
+@dataclass(eq=False)
+class Operation:
+    """A loop, job or block of the application, or a request that a drain waits for."""
+
+    kind: Literal["lead", "partitions", "job", "block", "campaign", "acquire", "release"]
+    name: str
+    delays_drain: bool = True
+    abort: Abort | None = None
+    running: bool = False
+
+
+_callers: contextvars.ContextVar[tuple[Operation, ...]] = contextvars.ContextVar("leasehold_callers", default=())
+"""The work that the current thread, greenlet or task is part of. Some of it may have ended."""
+
+
+class Activity:
+    def __init__(self) -> None:
+        self._operations: dict[Operation, None] = {}
+        self._grants: dict[Grant, None] = {}  # Those that are not released. Some may be lost.
+        self._prune_at = _PRUNE_MIN
+        self._drain: dict[None, Drain] = {}  # `setdefault` is atomic, and a signal handler must not wait for the lock.
+        self.closing = False
+        self.finished = False
+
+    @property
+    def draining(self) -> bool:
+        return bool(self._drain)
+
+    @property
+    def drain(self) -> Drain | None:
+        return self._drain.get(None)
+
+    def set_drain(self, drain: Drain) -> bool:
+        """Returns False if there is one already."""
+        return self._drain.setdefault(None, drain) is drain
+
+    @property
+    def busy(self) -> bool:
+        with lock():
+            return any(one.delays_drain for one in self.running()) or any(one.remaining() for one in list(self._grants))
+
+    def running(self) -> list[Operation]:
+        """A copy, because even under the lock a finalizer or a signal handler can release a lease."""
+        return list(self._operations)
+
+    def held(self) -> list[Grant]:
+        with lock():
+            return [grant for grant in list(self._grants) if grant.remaining() > 0]
+
+    def includes_caller(self) -> bool:
+        return any(operation in self._operations for operation in _callers.get())
+
+    def begin(self, operation: Operation) -> None:
+        with lock():
+            self._operations[operation], operation.running = None, True
+        if operation.kind in _WORK:
+            _callers.set((*[one for one in _callers.get() if one.running], operation))
+
+    def end(self, operation: Operation) -> None:
+        """It is safe to repeat."""
+        with lock():
+            operation.running = False
+            self._operations.pop(operation, None)
+            # The drain's thread could miss the moment between two blocks of a loop.
+            if self._drain and not self.closing and not self.busy:
+                self.closing = True
+
+    async def track(self, operation: Operation, function: Callable[[], Awaitable[T]]) -> T:
+        try:
+            self.begin(operation)
+            result = await function()
+            self.end(operation)
+            return result
+        except BaseException:
+            self.end(operation)  # A signal handler may have interrupted the first.
+            raise
+
+    def add_grant(self, grant: Grant) -> None:
+        with lock():
+            if len(self._grants) >= self._prune_at:  # A program may let all of its leases expire.
+                self._grants = dict.fromkeys(self.held())
+                self._prune_at = max(_PRUNE_MIN, 2 * len(self._grants))
+            self._grants[grant] = None
+
+    def remove_grant(self, grant: Grant) -> None:
+        with lock():
+            self._grants.pop(grant, None)
