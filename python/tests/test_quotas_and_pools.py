@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import re
+import signal
 import time
 import uuid
 from datetime import timedelta
@@ -161,7 +162,8 @@ class ReadmeTest(Case):
         member.fill_pool("ingest", 3)
         blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
         scope = {}
+        self.addCleanup(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
         with contextlib.redirect_stdout(io.StringIO()) as output:
             exec("".join(blocks).replace("http://127.0.0.1:7420", member.url), scope)
         scope["client"].close()
-        self.assertRegex(output.getvalue(), r"^writing .*\nmigrating\nleading .*\nTrue sent\n\['w\d', 'w\d'\]\n$")
+        self.assertRegex(output.getvalue(), r"^writing .*\nmigrating\n(leading .*\n){2}True sent\n\['w\d', 'w\d'\]\n$")
