@@ -58,7 +58,7 @@ class DrainTest(DrainCase):
         with self.assertNoLogs("leasehold"):
             self.client.close(drain="1h")
         self.fails("CLOSED", self.client.get, self.name)
-        self.fails("CLOSED", self.client.run_once, self.name, self.fail, at_least=1)
+        self.assertFalse(self.client.run_once(self.name, self.fail, at_least=1).ran)
         self.client.lead(self.name, self.fail)  # The signal may come just before the service reaches its loop.
         self.client.partitions(self.name, lambda *_: self.fail(), count=1)
 

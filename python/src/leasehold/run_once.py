@@ -55,9 +55,8 @@ async def run_once(
 async def _run(
     acquisition: Acquisition, work: Callable[[Grant], Awaitable[T]], at_least: float, renew_for: float
 ) -> RunResult[T]:
-    activity = acquisition.transport.activity
     # This is the only check: once the acquire is sent, other replicas may skip the job because of it.
-    if activity.draining and not activity.finished:
+    if acquisition.transport.activity.draining:
         return RunResult(ran=False, value=None)
     try:
         try:
