@@ -8,7 +8,7 @@ import { abortedError, checked, closedError } from './errors.js'
 import { acquire, acquireOnce, checkAcquire, nullIfHeld, splitOptions } from './lease/acquire.js'
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
-import { isDraining } from './lease/grant-state.js'
+import { isWaitingForWork } from './lease/grant-state.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
 import { Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
@@ -52,6 +52,11 @@ export class LeaseClient implements AsyncDisposable {
   /** Whether `close()` has been called. With `drain`, it stays false while work can still use the client. */
   get closed(): boolean {
     return this.#core.closing.signal.aborted
+  }
+
+  /** Whether `close({ drain })` has been called. A loop of your own should then start no more work. */
+  get draining(): boolean {
+    return this.#core.shutdown.hasBegun
   }
 
   /**
@@ -189,7 +194,7 @@ export class LeaseClient implements AsyncDisposable {
     // The client was closed just after the grant, and has already released it.
     if (grants.some(({ state }) => state.handle === 'closed')) throw closedError('yes')
     const renewUntilMs = core.clocks.monotonicMs() + (renewForMs ?? 0)
-    const draining = (): boolean => grants.some(({ state }) => isDraining(state))
+    const draining = (): boolean => grants.some(({ state }) => isWaitingForWork(state))
     const thenFree = (free: () => Promise<void>): Promise<void> =>
       draining() ? afterDrains(core, grants, renewUntilMs - core.clocks.monotonicMs(), free) : free()
     let result: T
@@ -252,7 +257,13 @@ export class LeaseClient implements AsyncDisposable {
       meta: null,
       ttlMs: 0,
     }))
-    const grant = await claim(core, new Grant(core, info, core.timeline.mark()), timeoutMs, signal)
+    // A release or transfer of this token may be answered in the same frame as the claim, and so before this continues.
+    let held: Grant | undefined
+    const findHeld = (): void => {
+      held = core.grants.get(info.token)
+    }
+    const grant = await claim(core, new Grant(core, info, core.timeline.mark()), timeoutMs, signal, findHeld)
+    if (held?.state.grant === 'gone') throw held.handle.lost
     return new Lease(core, grant.register())
   }
 
@@ -271,7 +282,7 @@ export class LeaseClient implements AsyncDisposable {
    * @throws {@link LeaseholdError} `INVALID_ARGUMENT`, at once, if an option is invalid.
    * @example
    * ```ts
-   * process.once('SIGTERM', () => client.close({ drain: '25s' }))
+   * process.on('SIGTERM', () => client.close({ drain: '25s' }))
    * ```
    */
   close(options: CloseOptions = {}): Promise<void> {

@@ -69,7 +69,7 @@ export function prepare(given: CreateClientOptions, environment: Environment): S
   const { options, labels } = checked(() => withVariables(given, environment))
   const config = checkOptions(options, labels, warn)
   const stats = new StatsRecorder(config.name, environment.clocks, environment.channels)
-  const shutdown = new Shutdown(environment.clocks)
+  const shutdown = new Shutdown()
   if (config.tls === null) return { config, environment, stats, shutdown, warn }
   const tls = new TlsContext(config.tls, warn, () => environment.clocks.monotonicMs(), labels)
   const dial: Dial = (endpoint, events) => environment.dial(endpoint, events, tls)

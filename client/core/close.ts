@@ -5,7 +5,7 @@
 
 import { checkMs, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { checked, invalidArgument } from '../errors.js'
-import { isDraining, isReleasable } from '../lease/grant-state.js'
+import { isReleasable, isWaitingForWork } from '../lease/grant-state.js'
 import { Timeout } from '../time/timer-wheel.js'
 import type { CloseOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
@@ -42,7 +42,14 @@ export async function closeCore(
   { release, drainMs }: CloseArgs,
   closeFeatures: () => Promise<unknown>,
 ): Promise<void> {
-  if (drainMs !== null) await drainCore(core, drainMs)
+  try {
+    if (drainMs !== null) await drainCore(core, drainMs)
+  } finally {
+    await closeNow(core, release, closeFeatures)
+  }
+}
+
+async function closeNow(core: Core, release: boolean, closeFeatures: () => Promise<unknown>): Promise<void> {
   const { calls, clocks, closing, connections, grants, streams, wheel } = core
   // Failing one of these would leave behind a grant that the client could not release.
   const requests = (): Promise<void>[] => grants.requests(release ? ['transfer', 'join'] : ['transfer'])
@@ -71,7 +78,7 @@ export async function closeCore(
   const idle = (): Promise<void> => new Promise((resolve) => (calls.onIdle = resolve))
   // Without `release`, the only drains are those of handovers, which may still complete.
   const drains = (): Promise<void>[] =>
-    grants.all().flatMap((grant) => (isDraining(grant.state) ? [grant.drainEnded()] : []))
+    grants.all().flatMap((grant) => (isWaitingForWork(grant.state) ? [grant.waitForWork()] : []))
   while (!late) {
     const pending = drains()
     if (pending.length === 0 && !hasCalls()) break

@@ -23,8 +23,9 @@ export async function drainCore(core: Core, drainMs: number): Promise<void> {
     delayMs = Math.min(POLL_MS, deadlineMs - clocks.monotonicMs())
     if (delayMs > 0) continue
     const names = inUse.slice(0, NAMES_MAX).join(', ') + (inUse.length > NAMES_MAX ? ' and more' : '')
-    const advice = 'Work now gets its signal, and a lease whose work does not stop within 2 s is left to expire'
-    if (drainMs > 0) warn(`close() is still waiting for ${names} after its drain of ${drainMs} ms. ${advice}`)
+    const next = 'The signals of all work now abort, and a lease whose work does not stop within 2 s is left to expire'
+    if (drainMs > 0)
+      warn(`the drain of close() ran out after ${drainMs} ms, with these still in use: ${names}. ${next}`)
     return
   }
 }
@@ -35,8 +36,8 @@ function findInUse({ calls, grants, shutdown }: Core): string[] {
   for (const { handle, info, state } of grants.all()) {
     if (inUse.size > NAMES_MAX) break
     if (hasWork(state)) inUse.add(`work under ${info.name}`)
-    else if (info.worker === undefined && handle.remainingMs() > 0) inUse.add(`the release of ${info.name}`)
+    else if (info.worker === undefined && handle.remainingMs() > 0) inUse.add(`the unreleased lease ${info.name}`)
   }
-  if (calls.hasAwaitedCalls) inUse.add('calls in flight')
+  if (calls.hasAwaitedCalls) inUse.add('calls that wait for a lease, tokens or a reply')
   return [...inUse]
 }

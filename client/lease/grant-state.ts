@@ -92,7 +92,8 @@ export type Effect =
   | 'sendRelease'
   /** The queued release is needless, because the grant is gone. */
   | 'skipRelease'
-  | 'drainEnded'
+  /** `isWaitingForWork` has become false. */
+  | 'waitEnded'
   /** The client no longer needs to find the grant. */
   | 'forget'
 
@@ -121,11 +122,15 @@ const isReliedOn = (s: GrantState): boolean => s.grant === 'valid' && s.intent !
 
 export const isRenewable = (s: GrantState): boolean => isReliedOn(s) && s.intent !== 'expire'
 
-/** Whether a handover or `close()` is waiting for work. Meanwhile no work may start, and `withLease()` does not release. */
-export const isDraining = (s: GrantState): boolean =>
-  s.handover !== 'none' ||
-  s.intent === 'releaseAfterWork' ||
-  (s.client === 'draining' && s.handle === 'live' && s.main === 'ended' && s.others > 0)
+/** Whether a handover or `close({ release })` is about to free the grant, so that no work may start. */
+export const rejectsWork = (s: GrantState): boolean => s.handover !== 'none' || s.intent === 'releaseAfterWork'
+
+/**
+ * Whether the release with which `withLease()`, `lead()` or a tenure ends must wait for work. During `close({ drain })`,
+ * it also waits for the work that the main work has left running.
+ */
+export const isWaitingForWork = (s: GrantState): boolean =>
+  rejectsWork(s) || (s.client === 'draining' && s.handle === 'live' && s.main === 'ended' && s.others > 0)
 
 /** A transfer can be repeated until the grant is gone, kept or released. */
 export const mayTransfer = (s: GrantState): boolean =>
@@ -134,7 +139,7 @@ export const mayTransfer = (s: GrantState): boolean =>
 /** Whether `close({ release })` has something to release. */
 export const isReleasable = (s: GrantState): boolean => s.grant === 'valid' && s.intent !== 'release'
 
-const isTracked = (s: GrantState): boolean => isReleasable(s) || hasWork(s)
+const isTracked = (s: GrantState): boolean => isReleasable(s) || hasWork(s) || s.request !== 'none'
 
 const isInterrupted = (s: GrantState): boolean => s.handover !== 'none' && s.main === 'running' && s.others === 0
 
@@ -175,14 +180,15 @@ export function step(before: GrantState, event: GrantEvent, effects: Effect[]): 
 
   const isNewHandle = s.generation !== before.generation
   if (isReliedOn(before) && !isReliedOn(s)) effects.push('unwatch')
-  if (isReliedOn(s) && (isDraining(s) ? !isDraining(before) : isNewHandle && hasWork(s))) effects.push('watch')
+  if (isReliedOn(s) && (isWaitingForWork(s) ? !isWaitingForWork(before) : isNewHandle && hasWork(s)))
+    effects.push('watch')
   if (s.handle !== 'live' && (before.handle === 'live' || isNewHandle)) effects.push('endHandle')
-  if (s.loss !== before.loss && hasWork(s)) effects.push('reportLossUnderWork')
   if (isInterrupted(s) && !isInterrupted(before)) effects.push('interruptMain')
   sendNextRequest(s, effects)
   if (isTransferring(before) && !isTransferring(s)) effects.push('settleTransfers')
-  if (isDraining(before) && !isDraining(s)) effects.push('drainEnded')
+  if (isWaitingForWork(before) && !isWaitingForWork(s)) effects.push('waitEnded')
   if (isTracked(before) && !isTracked(s)) effects.push('forget')
+  if (s.loss !== before.loss && hasWork(s)) effects.push('reportLossUnderWork')
   return s
 }
 
@@ -220,7 +226,7 @@ function record(s: Draft, event: GrantEvent, effects: Effect[]): void {
       clearHandover(s)
       break
     case 'client':
-      if (event.phase === 'closed' && isDraining(s)) s.intent = 'expire'
+      if (event.phase === 'closed' && isWaitingForWork(s)) s.intent = 'expire'
       s.client = event.phase
       break
     case 'lapsed':

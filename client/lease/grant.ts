@@ -70,7 +70,7 @@ export interface ActiveHandover {
   /** Cancels it if its caller's signal has aborted. An earlier listener of that signal must not complete it. */
   cancelIfAborted(): void
   interrupt(main: MainWork): void
-  drainEnded(end: HandoverEnd): void
+  stepDown(end: HandoverEnd): void
 }
 
 /** While it is watched, a grant is in the timer wheel, due at its local expiry. */
@@ -96,7 +96,7 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   /** The release, whether queued, in flight or answered. */
   #release: ReleaseCall | null = null
   #transfers: TransferQueue | null = null
-  #drainWaiters: (() => void)[] | null = null
+  #waiters: (() => void)[] | null = null
 
   /** A new grant has no validity until `renewed` applies a reply. */
   constructor(deps: GrantDeps, info: GrantInfo, mark: Mark) {
@@ -189,9 +189,13 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
     this.#step({ type: 'ended', reason })
   }
 
-  /** Registers a usable grant, and returns its record. That is another one if the client resumes a lease that it holds. */
+  /**
+   * Adds a usable grant to the client, and returns the record to use. If the client has resumed a token that it already
+   * holds, that is the existing record. Throws LeaseLostError if it is releasing or transferring that token.
+   */
   register(): Grant {
     const held = this.#deps.grants.get(this.#info.token)
+    if (held !== undefined && held.state.request !== 'none') throw held.handle.lost
     if (held !== undefined && held.handle.remainingMs() > 0) {
       held.#extend(this.#mark, this.#validityMs)
       return held
@@ -235,11 +239,11 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
     if (main !== null) this.#main = null
   }
 
-  /** Resolves when the drain in progress has ended. */
-  drainEnded(): Promise<void> {
+  /** Resolves once `isWaitingForWork` is false. Call it only while that is true. */
+  waitForWork(): Promise<void> {
     return new Promise((resolve) => {
-      this.#drainWaiters ??= []
-      this.#drainWaiters.push(resolve)
+      this.#waiters ??= []
+      this.#waiters.push(resolve)
     })
   }
 
@@ -288,13 +292,13 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
       this.#lossReport ??= new LossReport(this.#info, state, this.#renewals, this.#deps.wheel.stalls.since(this.#mark))
     if (isNested || effects.length === 0) return
     try {
-      for (const effect of effects) this.#run(effect)
+      for (const effect of effects) typeof effect === 'string' ? this.#run(effect) : this.handover!.stepDown(effect)
     } finally {
       effects.length = 0
     }
   }
 
-  #run(effect: Effect): void {
+  #run(effect: Exclude<Effect, HandoverEnd>): void {
     switch (effect) {
       case 'keep':
         this.#publish('held')
@@ -322,23 +326,32 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
         if (this.#main !== null) this.handover?.interrupt(this.#main)
         break
       case 'sendTransfer':
+        this.#replaceResumed('transferred')
         this.#transfers!.sendNext()
         break
       case 'sendRelease':
+        this.#replaceResumed('released')
         this.releaseCall(null, this.#info.worker?.exit).send()
         break
       case 'skipRelease':
         this.#release?.skip(this.#state.loss ?? this.#handle.lossReason!)
         break
-      case 'drainEnded':
-        for (const resolve of this.#drainWaiters?.splice(0) ?? []) resolve()
+      case 'waitEnded':
+        for (const resolve of this.#waiters?.splice(0) ?? []) resolve()
         break
       case 'forget':
         this.#deps.grants.remove(this)
         break
-      default:
-        this.handover!.drainEnded(effect)
     }
+  }
+
+  /** A token that is resumed after its handle has ended gets a second record, which a request of this one also ends. */
+  #replaceResumed(reason: 'released' | 'transferred'): void {
+    const { grants } = this.#deps
+    const resumed = grants.get(this.#info.token)
+    if (resumed === this) return
+    grants.add(this)
+    resumed?.endedOnCluster(reason)
   }
 
   #reportLoss(report: LossReport): void {

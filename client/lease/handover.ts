@@ -99,16 +99,18 @@ export class Handover implements ActiveHandover {
     main.interrupt(this.interruption)
   }
 
-  drainEnded(end: HandoverEnd): void {
+  stepDown(end: HandoverEnd): void {
     this.#stopWaiting()
-    this.#settle(this.#context.runInAsyncScope(() => this.#stepDown(end).finally(() => (this.#grant.handover = null))))
+    this.#settle(
+      this.#context.runInAsyncScope(() => this.#awaitRequest(end).finally(() => (this.#grant.handover = null))),
+    )
   }
 
   get #isWaiting(): boolean {
     return this.#grant.handover === this && this.#grant.state.handover !== 'none'
   }
 
-  async #stepDown({ drained, request }: HandoverEnd): Promise<boolean> {
+  async #awaitRequest({ drained, request }: HandoverEnd): Promise<boolean> {
     const grant = this.#grant
     const { to, callOptions } = this.#args
     if (request === 'release') await grant.releaseCall(callOptions).wait(callOptions)
@@ -124,11 +126,11 @@ export class Handover implements ActiveHandover {
     const grant = this.#grant
     const { drainMs } = this.#args
     grant.expireIfDue()
-    if (this.#isWaiting && drainMs > 0) {
-      const waited = `handover() of ${grant.info.name} waited ${drainMs} ms for work that is still running, so the next holder may overlap`
-      this.#deps.warn(`${waited}. ${grant.state.others > 0 ? OTHER_ADVICE : MAIN_ADVICE}`)
-    }
+    if (!this.#isWaiting) return
+    const advice = grant.state.others > 0 ? OTHER_ADVICE : MAIN_ADVICE
     grant.apply({ type: 'drainTimedOut' })
+    const waited = `handover() of ${grant.info.name} waited ${drainMs} ms for work that is still running, so the next holder may overlap`
+    if (drainMs > 0) this.#deps.warn(`${waited}. ${advice}`)
   }
 
   #stopWaiting(): void {

@@ -11,7 +11,7 @@ import type { AcquireOptions, LeadDecision } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
-import { isDraining } from './grant-state.js'
+import { rejectsWork } from './grant-state.js'
 import { Lease, releaseAndFindLoss } from './lease.js'
 import { DISPOSE_MS } from './release.js'
 import { unlessAborted } from './renewals.js'
@@ -192,14 +192,14 @@ export class LeaderLoop implements Loop {
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
       throwIfStopped(this.#deps, this.#signal)
-      if (isDraining(grant.state)) await this.#afterDrains(lease, () => {})
+      if (rejectsWork(grant.state)) await this.#afterDrains(lease, () => {})
       try {
         await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
         return recover(error, true)
       }
       // No round may start once a handover or a shutdown has begun, which may have happened during that wait.
-      if (lease.lost !== null || this.#signal.aborted || isDraining(grant.state)) continue
+      if (lease.lost !== null || this.#signal.aborted || rejectsWork(grant.state)) continue
       let decision: unknown
       let roundSignal = this.#signal
       try {
@@ -246,7 +246,7 @@ export class LeaderLoop implements Loop {
   #isFromHandover(lease: Lease, error: LeaseholdError): boolean {
     if (error instanceof LeaseLostError) return error.token === lease.token && wasGivenUp(error)
     const { lost } = Lease.handleOf(lease)
-    return error.code === 'CLOSED' && (lost === null ? isDraining(Lease.grantOf(lease).state) : wasGivenUp(lost))
+    return error.code === 'CLOSED' && (lost === null ? rejectsWork(Lease.grantOf(lease).state) : wasGivenUp(lost))
   }
 
   /** Work that returns no valid decision is called again after a delay, with one warning. */

@@ -14,7 +14,7 @@ import { parseRenewFor } from './bounded-renewal.js'
 import { CHECKS_PER_TTL, prepareForStalls, RENEW_AT } from './busy-renewal.js'
 import type { EventLoopTurns } from './event-loop-turns.js'
 import type { Grant } from './grant.js'
-import { failureOfFinish, isDraining, mayTransfer } from './grant-state.js'
+import { failureOfFinish, mayTransfer, rejectsWork } from './grant-state.js'
 import type { GrantTable } from './grant-table.js'
 import type { Handle } from './handle.js'
 import { checkHandover, Handover, joinHandover } from './handover.js'
@@ -148,7 +148,7 @@ export class Lease implements AsyncDisposable {
   get holder(): string {
     return this.#grant.info.holder
   }
-  /** The `meta` option of the acquire. Null if it had none, and for a resumed lease. */
+  /** The `meta` option of the acquire. Null if it had none, and for a resumed lease that this client did not hold. */
   get meta(): string | null {
     return this.#grant.info.meta
   }
@@ -376,7 +376,7 @@ export class Lease implements AsyncDisposable {
 
   #checkOpen(): void {
     this.assert()
-    if (isDraining(this.#grant.state))
+    if (rejectsWork(this.#grant.state))
       throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
   }
 

@@ -38,7 +38,7 @@ export class LossReport {
     let message = lossMessage(name, token, reason, hint)
     this.isExpiryAfterClose = ranOut && state.intent !== 'hold'
     if (this.isExpiryAfterClose) {
-      message = `lease ${name} expired after close(), so another holder may overlap with its work. Stop the work on its signal, or give it more time with close({ drain })`
+      message = `lease ${name} expired after close(), so another holder may overlap with its work. Stop the work on its signal, or call close() with a longer drain`
       this.warning = message
     } else {
       const advice = hint ?? (reason === 'expired' ? UNRENEWED : null)

@@ -123,8 +123,9 @@ export async function claim(
   grant: Grant,
   withinMs: number,
   signal: AbortSignal | undefined,
+  onReply?: () => void,
 ): Promise<Grant> {
-  const call = new RenewalCall(deps, grant)
+  const call = new RenewalCall(deps, grant, onReply)
   grant.renewals.started(call)
   const claimed = call.wait()
   deps.calls.submit(call, deps.clocks.monotonicMs() + withinMs)

@@ -1,6 +1,6 @@
 /** The loops of `lead()`, `partitions()` and `serve()` that are running, so that `close({ drain })` can stop and await them. */
 
-import type { Clocks } from '../time/clocks.js'
+import { closedError } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 
 export interface Loop {
@@ -10,13 +10,9 @@ export interface Loop {
 }
 
 export class Shutdown {
-  readonly #clocks: Clocks
   readonly #controller = new AbortController()
   readonly #running = new Map<Loop, string>()
-
-  constructor(clocks: Clocks) {
-    this.#clocks = clocks
-  }
+  readonly #stopped = new Set<string>()
 
   get hasBegun(): boolean {
     return this.#controller.signal.aborted
@@ -31,19 +27,20 @@ export class Shutdown {
     this.#controller.abort()
   }
 
+  /**
+   * A loop that starts late resolves at once, because a signal can arrive during startup. One that is restarted after the
+   * shutdown has stopped it throws CLOSED, or its caller would restart it forever.
+   */
   async run(name: string, loop: Loop): Promise<void> {
-    if (this.hasBegun) {
-      loop.stop()
-      await loop.run()
-      // A caller that restarts its loop at once would otherwise starve the event loop, and the shutdown with it.
-      return new Promise((resolve) => this.#clocks.soon(resolve))
-    }
+    if (this.#stopped.has(name)) throw closedError('no')
+    if (this.hasBegun) loop.stop()
     const unsubscribe = onAbort(this.#controller.signal, () => loop.stop())
     this.#running.set(loop, name)
     try {
       await loop.run()
     } finally {
       this.#running.delete(loop)
+      if (this.hasBegun) this.#stopped.add(name)
       unsubscribe()
     }
   }

@@ -5,7 +5,7 @@ import { onAbort } from '../util/abort.js'
 import { currentContext } from '../util/context.js'
 import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
 import type { Grant, MainWork } from './grant.js'
-import { isDraining } from './grant-state.js'
+import { isWaitingForWork } from './grant-state.js'
 import { isAbortError, wasGivenUp } from './work-errors.js'
 
 export interface WorkDeps extends BoundedRenewalDeps {
@@ -82,11 +82,11 @@ export async function afterDrains<T>(
   renewForMs: number,
   next: () => T | Promise<T>,
 ): Promise<T> {
-  const findDraining = (): Grant | undefined => grants.find(({ state }) => isDraining(state))
+  const findDraining = (): Grant | undefined => grants.find(({ state }) => isWaitingForWork(state))
   let draining = findDraining()
   if (draining === undefined) return await next()
   const renewals = renewForMs > 0 ? grants.map((grant) => new BoundedRenewal(deps, grant, renewForMs, () => {})) : []
-  for (; draining !== undefined; draining = findDraining()) await draining.drainEnded()
+  for (; draining !== undefined; draining = findDraining()) await draining.waitForWork()
   for (const renewal of renewals) renewal.stop()
   return await next()
 }

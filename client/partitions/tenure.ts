@@ -196,7 +196,7 @@ export class Tenure<State> {
       return await call()
     } finally {
       // A call that blocked the event loop ends before the timer of an expiry can fire.
-      this.lease.remainingMs()
+      this.#grant.expireIfDue()
       renewal?.stop()
       this.#betweenCalls = renewUntilStopped(this.#deps, this.#grant)
     }

@@ -257,7 +257,7 @@ export class Pool {
    * @throws {@link LeaseholdError} as {@link Pool.join} does, except for errors that a retry can overcome.
    * @example
    * ```ts
-   * process.once('SIGTERM', () => client.close({ drain: '25s' }))
+   * process.on('SIGTERM', () => client.close({ drain: '25s' }))
    * const work = async () => {
    *   await doWork()
    *   return 'again' as const
@@ -269,7 +269,7 @@ export class Pool {
     const join = (joinOptions: JoinOptions, exit: WorkerExit): Promise<PoolWorker> =>
       joinPool(this.#deps(), this.name, id, joinOptions, this.#joined, exit)
     const loop = new WorkerLoop({ deps: this.#deps, pool: this.name, id, join }, work, options)
-    await this.#deps().shutdown.run(`serve() of ${this.name}`, loop)
+    await this.#deps().shutdown.run(`serve() as ${id} in ${this.name}`, loop)
   }
 
   async #find(tenant: string, options: ShardOptions | undefined, wait: RequestOptions): Promise<PoolShard | null> {

@@ -149,8 +149,8 @@ export class PendingCalls implements CallTable {
   }
 
   /** Keeps the process alive for a waiter that no request represents, such as a watch's reader. */
-  setWaiter(waiter: object, on: boolean): void {
-    if (this.#keepAlive.setWaiter(waiter, on) && on) this.#deps.connections.startPinging()
+  setWaiter(waiter: object, on: boolean, kind: 'call' | 'stream' = 'call'): void {
+    if (this.#keepAlive.setWaiter(waiter, on, kind === 'stream') && on) this.#deps.connections.startPinging()
   }
 
   /** Sends the calls that were waiting for the cluster time, or fails them if it could not be fetched. */
@@ -179,10 +179,10 @@ export class PendingCalls implements CallTable {
     return false
   }
 
-  /** Whether the application awaits the reply to a call that has a time limit. */
+  /** Whether the application awaits a reply or tokens. Watches and unlimited waits for a lease do not count. */
   get hasAwaitedCalls(): boolean {
     for (const call of this.#byId.values()) if (call.keepAlive && !call.isUnlimited?.()) return true
-    return false
+    return this.#keepAlive.hasWaitersBesidesStreams
   }
 
   /** Whether a subscription is open, or a request is queued on the cluster. */

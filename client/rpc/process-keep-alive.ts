@@ -1,7 +1,8 @@
 /** Reference count of what keeps the process alive: awaited requests, and waiters without one, such as a watch. */
 export class ProcessKeepAlive {
   readonly #onChange: (on: boolean) => void
-  readonly #waiters = new Set<object>()
+  /** Each waiter, and whether it is a stream, which has no end to wait for. */
+  readonly #waiters = new Map<object, boolean>()
   #count = 0
 
   /** `onChange` is called when the count leaves 0 and when it returns to 0. */
@@ -14,6 +15,10 @@ export class ProcessKeepAlive {
     return this.#waiters.size > 0
   }
 
+  get hasWaitersBesidesStreams(): boolean {
+    return [...this.#waiters.values()].includes(false)
+  }
+
   enter(): void {
     if (this.#count++ === 0) this.#onChange(true)
   }
@@ -22,9 +27,9 @@ export class ProcessKeepAlive {
   }
 
   /** Adds or removes a waiter. Returns false if that changed nothing. */
-  setWaiter(waiter: object, on: boolean): boolean {
+  setWaiter(waiter: object, on: boolean, isStream: boolean): boolean {
     if (on === this.#waiters.has(waiter)) return false
-    if (on) this.#waiters.add(waiter)
+    if (on) this.#waiters.set(waiter, isStream)
     else this.#waiters.delete(waiter)
     on ? this.enter() : this.leave()
     return true

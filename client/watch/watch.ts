@@ -81,7 +81,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     if (this.#end !== null) return this.#ended()
     return new Promise((resolve, reject) => {
       this.#readers.push({ resolve, reject })
-      this.#deps.calls.setWaiter(this, true)
+      this.#deps.calls.setWaiter(this, true, 'stream')
       this.#open()
     })
   }

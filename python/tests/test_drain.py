@@ -61,6 +61,9 @@ class DrainTest(DrainCase):
         self.assertFalse(self.client.run_once(self.name, self.fail, at_least=1).ran)
         self.client.lead(self.name, self.fail)  # The signal may come just before the service reaches its loop.
         self.client.partitions(self.name, lambda *_: self.fail(), count=1)
+        self.assertTrue(self.client.draining)
+        self.fails("CLOSED", self.client.lead, self.name, self.fail)  # A supervisor must not restart it forever.
+        self.fails("CLOSED", self.client.partitions, self.name, lambda *_: self.fail(), count=1)
 
     def test_a_bare_lease_counts_and_the_client_stays_usable(self):
         self.client.set_quota(self.name, rates="100/s")

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from ._runtime import lock
+from .errors import closed_error
 
 if TYPE_CHECKING:
     from ._drain import Drain
@@ -51,6 +52,7 @@ class Activity:
         self._grants: dict[Grant, None] = {}  # Those that are not released. Some may be lost.
         self._prune_at = _PRUNE_MIN
         self._drain: dict[None, Drain] = {}  # `setdefault` is atomic, and a signal handler must not wait for the lock.
+        self._stopped: set[tuple[str, str]] = set()  # The kind and name of each loop that a drain has stopped.
         self.closing = False
         self.finished = False
 
@@ -106,6 +108,17 @@ class Activity:
         except BaseException:
             self.end(operation)  # A signal handler may have interrupted the first.
             raise
+
+    async def run_loop(self, operation: Operation, function: Callable[[], Awaitable[None]]) -> None:
+        """A loop that starts late returns at once, because a signal can arrive during startup. One that is restarted
+        after the drain has stopped it raises CLOSED, or its caller would restart it forever."""
+        key = (operation.kind, operation.name)
+        if key in self._stopped:
+            raise closed_error()
+        if not self.draining:
+            await self.track(operation, function)
+        if self.draining:
+            self._stopped.add(key)
 
     def add_grant(self, grant: Grant) -> None:
         with lock():

@@ -27,7 +27,7 @@ from ._runtime import Runtime, Wakeup, lock, run
 from ._sequences import Sequences, sequences_of
 from ._stalls import StallMeter
 from ._timers import spawn
-from .errors import InvalidArgumentError, LeaseholdError
+from .errors import InvalidArgumentError, LeaseholdError, closed_error
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
@@ -88,10 +88,6 @@ class Abort:
                     connection.shut_down()
 
 
-def _closed_error() -> LeaseholdError:
-    return LeaseholdError("CLOSED", "the client is closed; create a new one")
-
-
 @dataclass
 class Call:
     """One request, with all its attempts."""
@@ -149,7 +145,7 @@ class Call:
 
     def check_not_aborted(self) -> None:
         if self.abort is not None and self.abort.requested:
-            raise _closed_error()
+            raise closed_error()
 
 
 @dataclass
@@ -365,7 +361,7 @@ class Transport:
 
     def check_open(self) -> None:
         if self.closed:
-            raise _closed_error()
+            raise closed_error()
 
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""

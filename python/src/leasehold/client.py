@@ -87,6 +87,11 @@ class _ClientBase:
         )
         self._urls = [member.url for member in members]
 
+    @property
+    def draining(self) -> bool:
+        """Whether `close(drain=...)` has been called. A loop of your own should then start no more work."""
+        return self._transport.activity.draining
+
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._urls})"
 

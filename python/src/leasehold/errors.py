@@ -69,3 +69,7 @@ class QuotaExceededError(LeaseholdError):
         self.reason = reason
         self.limits = limits
         self.exhausted = exhausted_in(limits)
+
+
+def closed_error() -> LeaseholdError:
+    return LeaseholdError("CLOSED", "the client is closed; create a new one")

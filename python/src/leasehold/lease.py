@@ -450,11 +450,7 @@ async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable
     ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
     needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
     activity = acquisition.transport.activity
-    try:
-        await activity.track(Operation("lead", acquisition.request.name), lambda: _lead(acquisition, needed, work))
-    except LeaseholdError as error:
-        if not (activity.closing and is_caused_by_close(error)):
-            raise
+    await activity.run_loop(Operation("lead", acquisition.request.name), lambda: _lead(acquisition, needed, work))
 
 
 def is_caused_by_close(error: LeaseholdError) -> bool:
@@ -485,9 +481,10 @@ async def _lead(acquisition: Acquisition, needed: float, work: Callable[[Grant],
             campaign_at = time.monotonic() + jitter.uniform(0.5, 1.0)
             while not activity.draining and time.monotonic() < campaign_at:
                 await acquisition.transport.runtime.sleep(_DRAIN_POLL)
-    except BaseException:
+    except BaseException as error:
         await acquisition.abandon()
-        raise
+        if not (activity.closing and isinstance(error, LeaseholdError) and is_caused_by_close(error)):
+            raise
 
 
 async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for: float | None, work: Round) -> bool:

@@ -52,41 +52,46 @@ for (const [name, start] of Object.entries(LOOPS)) {
     t.same([await heldNames(cluster), up, down], [[], 1, 0])
   })
 
-  claim(
-    `${name} resolves without a round at any moment of its start, and during or after the drain`,
-    async (t, cluster) => {
-      await cluster.until(cluster.client().setPool('p', { settleMs: 0 }))
-      cluster.network.latencyMs = () => 2
-      for (const atMs of [0, 1, 3, 5, 9, 13, 17, 30]) {
-        const client = cluster.client()
-        let isDraining = false
-        const round: Round = async () => {
-          if (isDraining && name !== 'serve') t.fail('a round started during the drain')
-          return sleep(cluster, 5).then(() => 'again')
-        }
-        const run = () => start(client, round, (error) => t.error(error))
-        const early = run()
-        await cluster.advance(atMs)
-        isDraining = true
-        await cluster.until(Promise.all([early, client.close({ drain: '1m' }).then(run), run()]), 500)
-        t.same(await heldNames(cluster), [], `after ${atMs} ms`)
+  claim(`${name} resolves without a round at any moment of its start, and during the drain`, async (t, cluster) => {
+    await cluster.until(cluster.client().setPool('p', { settleMs: 0 }))
+    cluster.network.latencyMs = () => 2
+    for (const atMs of [0, 1, 3, 5, 9, 13, 17, 30]) {
+      const client = cluster.client()
+      let isDraining = false
+      const round: Round = async () => {
+        if (isDraining && name !== 'serve') t.fail('a round started during the drain')
+        return sleep(cluster, 5).then(() => 'again')
       }
-    },
-  )
+      const run = () => start(client, round, (error) => t.error(error))
+      const early = run()
+      await cluster.advance(atMs)
+      isDraining = true
+      await cluster.until(Promise.all([early, client.close({ drain: '1m' }), run()]), 500)
+      t.equal((await failure(run())).code, 'CLOSED', 'a restart')
+      t.same(await heldNames(cluster), [], `after ${atMs} ms`)
+    }
+    const late = cluster.client()
+    await cluster.until(late.close({ drain: '1m' }))
+    await cluster.until(
+      start(
+        late,
+        () => Promise.reject(new Error('it ran')),
+        (error) => t.error(error),
+      ),
+    )
+  })
 }
 
-claim('a standby stops campaigning at once, and so does a supervisor that restarts it', async (t, cluster) => {
+claim('a standby stops campaigning at once, and a watch does not delay the drain', async (t, cluster) => {
   await cluster.until(cluster.client().acquire('n', { ttl: '1h' }))
   const client = cluster.client()
-  const supervise = async () => {
-    while (!client.closed) await Promise.all([client.lead('n', {}, async () => 'stop'), sleep(cluster, 1)])
-  }
-  const supervised = supervise()
+  const leading = client.lead('n', {}, async () => 'stop')
+  const watching = failure(client.watch({ prefix: 'other' }).next())
   const waiting = failure(client.withLease('n', { wait: Number.POSITIVE_INFINITY }, () => t.fail('it ran')))
   await cluster.advance(100)
   t.ok((await drainMs(cluster, client, '1m')) <= 2 * POLL_MS)
-  await cluster.until(supervised, 10)
-  t.equal((await waiting).code, 'CLOSED')
+  await cluster.until(leading, 10)
+  t.same([(await waiting).code, (await cluster.until(watching)).code], ['CLOSED', 'CLOSED'])
   t.equal((await cluster.until(cluster.client().get('n')))!.waiters, 0)
 })
 
@@ -106,6 +111,20 @@ claim('other work runs on, is renewed, and can use the client', async (t, cluste
   t.ok((await closed) <= 21_000 + 3 * POLL_MS)
   t.same([await work, await queued, client.closed], [[false, false, 200, 'inner'], 'queued', true])
   t.same(await heldNames(cluster), [])
+})
+
+claim('takes that wait for tokens complete, and a loop on `draining` ends after its step', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('q', { bandwidths: ['1/s'] }))
+  const takes = Promise.all([1, 2, 3, 4].map(() => client.quota('q').take(1, { timeout: '10s' })))
+  let steps = 0
+  const loop = async () => {
+    while (!client.draining) await client.withLease('n', {}, () => sleep(cluster, 400).then(() => steps++))
+  }
+  const looping = loop()
+  await cluster.advance(500)
+  await cluster.until(Promise.all([client.close({ drain: '1m' }), takes, looping]), 5_000)
+  t.equal(steps, 2)
 })
 
 claim('a job that was requested before the drain runs, and a later one is left to others', async (t, cluster) => {
@@ -139,7 +158,9 @@ for (const name of ['lead', 'partitions', 'withLease'] as const) {
     const client = cluster.client()
     let side: Promise<unknown> | undefined
     const work = async (lease: Lease) => {
-      side ??= lease.run((signal) => sleep(cluster, 15_000).then(() => signal.aborted), { renewFor: '1m' })
+      side ??= lease.run((signal) => sleep(cluster, 15_000).then(() => lease.run(() => signal.aborted)), {
+        renewFor: '1m',
+      })
       return sleep(cluster, 500).then(() => 'again' as const)
     }
     const done =
@@ -190,7 +211,7 @@ t.test('the deadline warns once, and names what is still in use', async (t) => {
   await drainMs(world, client, 300)
   await done
   t.match(world.warnings, [
-    /^close\(\) is still waiting for the release of idle, work under busy after its drain of 300 ms/,
+    /^the drain of close\(\) ran out after 300 ms, with these still in use: the unreleased lease idle, work under busy\./,
   ])
 })
 

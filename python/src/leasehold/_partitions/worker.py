@@ -42,9 +42,8 @@ _TICK = 0.05  # `stop` is polled: `Event.wait` takes a lock, on which a signal h
 
 
 async def partitions(transport: Transport, options: Options) -> None:
-    if not transport.activity.draining:
-        # The worker's jobs copy the context, so it is created inside the operation.
-        await transport.activity.track(Operation("partitions", options.name), lambda: Worker(transport, options).run())
+    # The worker's jobs copy the context, so it is created inside the operation.
+    await transport.activity.run_loop(Operation("partitions", options.name), lambda: Worker(transport, options).run())
 
 
 class Worker:

@@ -2,7 +2,7 @@
 import { grantState } from '@leasehold/client/internals'
 import { sentBy, type Transition } from './world.js'
 
-const { failureOfFinish, hasWork, isDraining, lossReasonOf } = grantState
+const { failureOfFinish, hasWork, isWaitingForWork, lossReasonOf } = grantState
 
 const handoverEnd = ({ effects }: Transition) => effects.find((effect) => typeof effect !== 'string')
 
@@ -84,8 +84,8 @@ export const INVARIANTS: Readonly<Record<string, (transition: Transition) => boo
     hasReleaseFailed,
   'nothing waits without a cause': ({ before, effects, after: { state, wire } }) =>
     (wire !== null || (!state.queuedRelease && state.queuedTransfers === 0)) &&
-    (hasWork(state) || !isDraining(state)) &&
-    effects.includes('drainEnded') === (isDraining(before.state) && !isDraining(state)),
-  'the client does not forget a live handle, a drain or running work': ({ after: { state, isForgotten } }) =>
-    !isForgotten || (state.handle !== 'live' && !isDraining(state) && !hasWork(state)),
+    (hasWork(state) || !isWaitingForWork(state)) &&
+    effects.includes('waitEnded') === (isWaitingForWork(before.state) && !isWaitingForWork(state)),
+  'the client does not forget a live handle, a request or running work': ({ after: { state, isForgotten } }) =>
+    !isForgotten || (state.handle !== 'live' && state.request === 'none' && !hasWork(state)),
 }

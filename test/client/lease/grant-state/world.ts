@@ -4,7 +4,7 @@
  */
 import { grantState } from '@leasehold/client/internals'
 
-const { hasWork, INITIAL, isDraining, isRenewable, mayTransfer, step } = grantState
+const { hasWork, INITIAL, isWaitingForWork, isRenewable, mayTransfer, rejectsWork, step } = grantState
 type State = grantState.GrantState
 type Event = grantState.GrantEvent
 type Request = 'release' | 'transfer'
@@ -90,7 +90,7 @@ function* outsideChanges(w: World): Generator<[string, Partial<World>]> {
 
 /** The calls that the shell lets through. It checks the clock first, so none follows an unnoticed expiry. */
 function* holderEvents({ state, isForgotten }: World): Generator<grantState.HolderEvent> {
-  const acceptsWork = state.handle === 'live' && !isDraining(state)
+  const acceptsWork = state.handle === 'live' && !rejectsWork(state)
   const canTransfer = mayTransfer(state) && state.queuedTransfers < QUEUED_TRANSFERS_MAX
   const isInMain = state.main === 'running' || state.main === 'handingOver'
   if (acceptsWork && !isInMain) yield { type: 'mainStarted' }
@@ -135,7 +135,8 @@ function apply(before: World, event: Event): Transition {
   const state = step(before.state, event, effects)
   const sent = sentBy(effects)
   const isClosed = state.client === 'closed'
-  const isLeftToExpire = before.isLeftToExpire || (isClosed && event.type === 'client' && isDraining(before.state))
+  const isLeftToExpire =
+    before.isLeftToExpire || (isClosed && event.type === 'client' && isWaitingForWork(before.state))
   const isKept = effects.includes('keep') && state.intent !== 'release'
   // The release with which `withLease()` ends is not the choice of the other work that a closed client left behind.
   const isOwnCall =
@@ -153,7 +154,7 @@ function apply(before: World, event: Event): Transition {
     lapsedUnderWork: before.lapsedUnderWork || (isKept && before.isLate && hasWork(state)),
     hasReleaseFailed: before.hasReleaseFailed || (event.type === 'failed' && before.state.request === 'release'),
     isNotified: effects.includes('endHandle') || (before.isNotified && !effects.includes('keep')),
-    isForgotten: before.isForgotten || effects.includes('forget'),
+    isForgotten: (before.isForgotten && sent === null) || effects.includes('forget'),
   }
   return { before, event, effects, after }
 }
