@@ -276,8 +276,8 @@ export class LeaseClient implements AsyncDisposable {
    * lease whose work has not stopped by then is left to expire.
    *
    * With `drain`, it shuts a service down. `lead()`, `partitions()` and `serve()` stop and resolve, and `runOnce()` skips
-   * its job. Other work runs on, and can still use the client. Once no work, lease or call is left, or after `drain`, it
-   * closes as with `release: true`.
+   * its job. Other work runs on, and can still use the client. Once no work, lease or call is left and `waitFor` has
+   * settled, or after `drain`, it closes as with `release: true`.
    *
    * @throws {@link LeaseholdError} `INVALID_ARGUMENT`, at once, if an option is invalid.
    * @example

@@ -239,6 +239,11 @@ export interface CloseOptions {
    * @defaultValue no drain
    */
   readonly drain?: Duration | undefined
+  /**
+   * Other work that needs the client, such as the promise of closing an HTTP server. The drain lasts until it has settled,
+   * but no longer than `drain`. A rejection causes a warning.
+   */
+  readonly waitFor?: PromiseLike<unknown> | undefined
 }
 
 /**

@@ -10,9 +10,9 @@ import { Timeout } from '../time/timer-wheel.js'
 import type { CloseOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Core } from './assemble.js'
-import { drainCore } from './drain.js'
+import { type DrainArgs, drainCore } from './drain.js'
 
-const OPTIONS: KnownOptions<CloseOptions> = { release: true, drain: true }
+const OPTIONS: KnownOptions<CloseOptions> = { release: true, drain: true, waitFor: true }
 
 /** The longest that close() waits for the cluster. */
 const CLOSE_MS = 1_000
@@ -21,29 +21,35 @@ const CLOSE_RELEASE_MS = 2_000
 
 interface CloseArgs {
   readonly release: boolean
-  /** Null without `drain`. */
-  readonly drainMs: number | null
+  readonly drain: DrainArgs | null
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function checkClose(core: Core, options: CloseOptions): CloseArgs {
   checkOptionNames(core, 'close', options, OPTIONS)
-  const { release, drain } = options ?? {}
+  const { release, drain, waitFor } = options ?? {}
   if (typeof release === 'string' && release !== '')
     core.warn(`the release option of close must be true or false; the string '${release}' counts as true`)
-  if (drain === undefined) return { release: Boolean(release), drainMs: null }
+  if (waitFor !== undefined && (drain === undefined || typeof waitFor?.then !== 'function'))
+    throw invalidArgument(
+      "waitFor must be a promise, and needs drain, as in close({ drain: '25s', waitFor: app.close() })",
+    )
+  if (drain === undefined) return { release: Boolean(release), drain: null }
   if (release === false) throw invalidArgument('close() with drain always releases: omit release, or omit drain')
-  return { release: true, drainMs: checked(() => checkMs(durationMs(drain, 'drain'), 'drain', 0, LIMITS.ttlMsMax)) }
+  const drainMs = checked(() => checkMs(durationMs(drain, 'drain'), 'drain', 0, LIMITS.ttlMsMax))
+  // A repeated close ignores its promise, which often rejects because the server is already closing.
+  waitFor?.then(undefined, () => {})
+  return { release: true, drain: { drainMs, waitFor } }
 }
 
 /** `closeFeatures` closes quotas and pools while the connection is still open. */
 export async function closeCore(
   core: Core,
-  { release, drainMs }: CloseArgs,
+  { release, drain }: CloseArgs,
   closeFeatures: () => Promise<unknown>,
 ): Promise<void> {
   try {
-    if (drainMs !== null) await drainCore(core, drainMs)
+    if (drain !== null) await drainCore(core, drain)
   } finally {
     await closeNow(core, release, closeFeatures)
   }

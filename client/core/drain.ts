@@ -9,16 +9,25 @@ import type { Core } from './assemble.js'
 const POLL_MS = 20
 const NAMES_MAX = 5
 
+export interface DrainArgs {
+  readonly drainMs: number
+  readonly waitFor: PromiseLike<unknown> | undefined
+}
+
 /** Resolves once nothing is in use, or after `drainMs`. Keeps the process alive. */
-export async function drainCore(core: Core, drainMs: number): Promise<void> {
+export async function drainCore(core: Core, { drainMs, waitFor }: DrainArgs): Promise<void> {
   const { clocks, grants, shutdown, warn } = core
   const deadlineMs = clocks.monotonicMs() + drainMs
+  let awaited = waitFor === undefined ? [] : ['the promise in waitFor']
+  void Promise.resolve(waitFor)
+    .finally(() => (awaited = []))
+    .catch((error: unknown) => warn(`the promise in waitFor of close() was rejected: ${String(error)}`))
   grants.enter('draining')
   shutdown.begin()
   // Each check follows a timer, so that it does not fall between the end of one call and the start of the next.
   for (let delayMs = 0; ; ) {
     await new Promise<void>((resolve) => clocks.after(delayMs, resolve).hold(true))
-    const inUse = findInUse(core)
+    const inUse = [...awaited, ...findInUse(core)]
     if (inUse.length === 0) return
     delayMs = Math.min(POLL_MS, deadlineMs - clocks.monotonicMs())
     if (delayMs > 0) continue

@@ -33,8 +33,8 @@ export function describeResponse(sessionUrl: URL, { status, code, detail }: Upgr
   const answer = `the server answered ${status}${detail === '' || detail.startsWith('<') ? '' : `: ${detail}`}`
   if (code !== 'UNAUTHENTICATED' || !detail.startsWith('access is on')) return answer
   const prefix = endpointOf(sessionUrl.pathname)
-  const advice = prefix === '' ? FORWARD_UPGRADE : `${removePrefix(prefix)}; and ${FORWARD_UPGRADE}`
-  return `${answer}. The member did not get a WebSocket upgrade for ${SESSION_PATH}: ${advice}`
+  const advice = prefix === '' ? FORWARD_UPGRADE : `${FORWARD_UPGRADE}. If it does: ${removePrefix(prefix)}`
+  return `the member did not get a WebSocket upgrade for ${SESSION_PATH}, and so answered ${status}: ${advice}`
 }
 
 function adviceFor(sessionUrl: URL, { status, location, code, detail }: UpgradeResponse): string | null {

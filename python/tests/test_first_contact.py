@@ -179,6 +179,15 @@ class ProxyTest(Case):
         self.assertRegex(self.error_for(response(403, {"message": "no"})), "status 403 .* denied the request; allow")
         self.assertIn("a proxy denied", self.error_for(response(403, {"code": "AccessDenied"}), "AccessDenied"))
 
+    def test_a_wrong_prefix_is_named(self):
+        self.assertIn("check the endpoint's address and path prefix", self.error_for(response(404, "<html>")))
+        unstripped = self.error_for(response(404, {"code": "ROUTE_NOT_FOUND"}), "ROUTE_NOT_FOUND")
+        self.assertIn("remove /lh from the endpoint", unstripped)
+
+    def test_a_number_in_a_string_needs_a_unit(self):
+        client = self.connect(Stub(self, lambda request: TAKEN).url)
+        self.assertIn('as in "25s"', str(self.fails("INVALID_ARGUMENT", client.close, drain="25")))
+
     def test_the_rejection_of_a_member_is_not_blamed_on_a_proxy(self):
         member, files, _ = secure_member()
         error = self.fails("UNAUTHENTICATED", self.connect(member.url, ca=files / "ca.crt").get, "a")

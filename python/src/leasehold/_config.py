@@ -54,6 +54,8 @@ def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = ma
         hint = ""
         if isinstance(value, int | float) and max(high, 1000) <= value <= high * 1000:
             hint = f'. If you meant milliseconds, write "{value / 1000:.10g}s"'
+        elif isinstance(value, str) and re.fullmatch(r"[0-9.]{1,16}", value):
+            hint = f'. A string needs a unit, as in "{value}s"'
         raise InvalidArgumentError(
             f"{what} must be a number of seconds {bounds}, or such a timedelta or string "
             f'("250ms", "10s", "1.5m", "2h", "7d"); got {value!r:.80}{hint}'

@@ -776,6 +776,11 @@ class Transport:
         reply = Reply(status, headers, _decode(call, status, headers, content), sent, earlier)
         if status in (401, 403) and reply.code not in ("UNAUTHENTICATED", "FORBIDDEN"):  # A proxy's own `code`.
             reply.body["detail"] = f"{endpoint.url}: {_foreign_response(status, headers)}"
+        if reply.code == "ROUTE_NOT_FOUND" and endpoint.prefix:
+            reply.body["detail"] = (
+                f"{endpoint.url}: the member has no route for this request. Members have no path prefix, so remove "
+                f"{endpoint.prefix} from the endpoint, or make the proxy strip it without decoding %2F"
+            )
         if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
             call.maybe_executed = False
         cluster_id = reply.body.get("clusterId")
@@ -849,4 +854,4 @@ def _foreign_response(status: int, headers: dict[str, str]) -> str:
             f"{detail}: a proxy {'requires its own authentication' if status == 401 else 'denied the request'}; "
             "allow this client and its Authorization header at the proxy, or use a member's URL as the endpoint"
         )
-    return detail
+    return f"{detail}: check the endpoint's address and path prefix" if status == 404 else detail

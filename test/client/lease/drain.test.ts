@@ -203,6 +203,27 @@ claim('an outage delays the shutdown by at most the drain and 2 s', async (t, cl
   await cluster.until(loops, 100)
 })
 
+t.test('waitFor keeps the client open for other work, within the drain, while the loops stop at once', async (t) => {
+  for (const [otherMs, fails, expectedMs, warnings] of [
+    [500, false, 500, []],
+    [500, true, 500, [/^the promise in waitFor of close\(\) was rejected: Error: failed$/]],
+    [60_000, false, 3_000, [/still in use: the promise in waitFor\./]],
+  ] as const) {
+    const world = new FakeWorld()
+    const client = world.client()
+    const leading = client.lead('n', {}, (_, signal) => once(signal, 'abort').then(() => 'again'))
+    await world.time.advance(10)
+    const waitFor = sleep(world, otherMs).then(() => (fails ? Promise.reject(new Error('failed')) : client.ready()))
+    const closed = client.close({ drain: 3_000, waitFor })
+    void client.close({ drain: 3_000, waitFor: Promise.reject(new Error('the server is not running')) })
+    await world.time.until(leading, 1)
+    await world.time.advance(expectedMs - 2)
+    t.equal(client.closed, false)
+    await world.time.until(closed, 2 * POLL_MS)
+    t.match(world.warnings, [...warnings])
+  }
+})
+
 t.test('the deadline warns once, and names what is still in use', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
@@ -225,6 +246,8 @@ t.test('invalid options throw, and leave the client open', async (t) => {
       String(drain),
     )
   t.throws(() => client.close({ drain: '1s', release: false }), { message: /always releases/ })
+  for (const options of [{ waitFor: Promise.resolve() }, { drain: 1, waitFor: () => {} }])
+    t.throws(() => client.close(options as never), { message: /^waitFor must be a promise, and needs drain/ })
   t.equal((await client.runOnce('job', { atLeast: 0 }, () => {})).ran, true)
   t.ok((await drainMs(world, client, '1m')) <= POLL_MS, 'an idle client closes at once')
 })
