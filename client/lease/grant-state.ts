@@ -172,9 +172,26 @@ export function failureOfFinish(
 
 type Draft = { -readonly [Field in keyof GrantState]: GrantState[Field] }
 
+/** A spread would add 5% to the CPU time of `withLease()`. */
+const draftOf = (s: GrantState): Draft => ({
+  grant: s.grant,
+  handle: s.handle,
+  generation: s.generation,
+  intent: s.intent,
+  request: s.request,
+  queuedTransfers: s.queuedTransfers,
+  queuedRelease: s.queuedRelease,
+  transfers: s.transfers,
+  handover: s.handover,
+  client: s.client,
+  main: s.main,
+  others: s.others,
+  loss: s.loss,
+})
+
 /** Returns the next state, and appends the effects in the order in which they must run. */
 export function step(before: GrantState, event: GrantEvent, effects: Effect[]): GrantState {
-  const s: Draft = { ...before }
+  const s = draftOf(before)
   record(s, event, effects)
   applyRules(s, effects)
 

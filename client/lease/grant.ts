@@ -83,8 +83,8 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   readonly #deps: GrantDeps
   #info: GrantInfo
   #state = INITIAL
-  /** Not empty while effects are running. */
-  readonly #effects: Effect[] = []
+  /** The queue of effects, while they are running. */
+  #effects: Effect[] | null = null
   #mark: Mark
   #validityMs = 0
   #connection = 0
@@ -280,8 +280,8 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   }
 
   #step(event: GrantEvent): void {
-    const effects = this.#effects
-    const isNested = effects.length > 0
+    const isNested = this.#effects !== null
+    const effects = this.#effects ?? []
     const state = step(this.#state, event, effects)
     this.#state = state
     if (state.generation !== this.#handle.generation) {
@@ -291,10 +291,11 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
     if (state.loss !== null)
       this.#lossReport ??= new LossReport(this.#info, state, this.#renewals, this.#deps.wheel.stalls.since(this.#mark))
     if (isNested || effects.length === 0) return
+    this.#effects = effects
     try {
       for (const effect of effects) typeof effect === 'string' ? this.#run(effect) : this.handover!.stepDown(effect)
     } finally {
-      effects.length = 0
+      this.#effects = null
     }
   }
 

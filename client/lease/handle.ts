@@ -48,7 +48,8 @@ export class Handle {
 
   /** The validity left, in whole milliseconds, or 0 once it has ended. */
   remainingMs(): number {
-    return this.lossReason === null ? this.#grant.remainingMs() : 0
+    const { handle, generation } = this.#grant.state
+    return handle === 'live' && generation === this.generation ? this.#grant.remainingMs() : 0
   }
 
   /** Aborts when the handle ends, at the local expiry at the latest. The reason is the LeaseLostError. */
