@@ -2,11 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
+import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from .errors import InvalidArgumentError
+
+Event = threading.Event | asyncio.Event
+
+
+def check_stop(stop: Event | None, is_async: bool) -> Event | None:
+    """The events of gevent and multiprocessing are no subclasses of `threading.Event`."""
+    is_event = inspect.isroutine(getattr(stop, "is_set", None)) and not isinstance(stop, type)
+    if stop is None or (is_event and isinstance(stop, asyncio.Event) == is_async):
+        return stop
+    raise InvalidArgumentError(
+        f"stop must be {'an asyncio.Event' if is_async else 'a threading.Event'}; got {stop!r:.80}"
+    )
 
 
 class WrongKindError(InvalidArgumentError):

@@ -9,12 +9,13 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
-from ._callbacks import Callback
+from ._callbacks import Callback, WrongKindError
 from ._clock import DRIFT_MIN, Clock
 from ._config import Duration, FilePath, Secrets, Settings, check_name, check_seconds
 from ._drain import close
 from ._environment import resolve
 from ._event_loop import AsyncioRuntime
+from ._lead import Leader, LeadErrorCallback
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
 from ._partitions.worker import partitions
 from ._runtime import Runtime, run
@@ -22,7 +23,7 @@ from ._takes import Admission
 from ._transport import Transport
 from .block import AsyncLeaseBlock, LeaseBlock
 from .errors import InvalidArgumentError
-from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, lead
+from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Lease, LeaseOptions
 from .lease_info import LeaseInfo, get
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, delete_quota, take_all
@@ -134,12 +135,18 @@ class Client(_ClientBase):
         work: Callable[[Lease], Decision],
         *,
         ensure: Duration | None = None,
+        stop: threading.Event | None = None,
+        on_error: LeadErrorCallback | None = None,
         **options: Unpack[BlockOptions],
     ) -> None:
-        """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or raises.
+        """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or `stop` is set.
 
         Each call starts with `ensure` seconds of validity, by default a quarter of the TTL. With `renew_for`, the lease
         is renewed in the background for up to that long in each call. If the lease is lost, it campaigns again.
+
+        If `work` raises, the lease is released. With `on_error`, that function gets the exception, and the next
+        campaign follows a backoff with full jitter that doubles from 0.5 s to 30 s. It also gets losses and failed
+        campaigns, and if it raises, so does this call. Without `on_error`, this call logs the exception and raises it.
         """
 
         async def call(lease: Lease) -> Decision:
@@ -147,7 +154,15 @@ class Client(_ClientBase):
 
         options.setdefault("wait", math.inf)
         acquisition = Acquisition(self._transport, name, options, block=True)
-        run(lead(acquisition, ensure, lambda grant: partial(call, Lease(grant))))
+        leader = Leader(
+            acquisition,
+            lambda grant: partial(call, Lease(grant)),
+            is_async=False,
+            ensure=ensure,
+            stop=stop,
+            on_error=on_error,
+        )
+        run(leader.run())
 
     def partitions(
         self,
@@ -298,18 +313,28 @@ class AsyncClient(_ClientBase):
         work: Callable[[AsyncLease], Awaitable[Decision]],
         *,
         ensure: Duration | None = None,
+        stop: asyncio.Event | None = None,
+        on_error: LeadErrorCallback | None = None,
         **options: Unpack[BlockOptions],
     ) -> None:
         """See `Client.lead`. If an `on_lost` callback cancels the work, it campaigns again."""
 
         def call(lease: AsyncLease) -> Awaitable[Decision]:
             if not isinstance(result := work(lease), Awaitable):
-                raise InvalidArgumentError("the work of AsyncClient.lead must be an async function")
+                raise WrongKindError("the work of AsyncClient.lead must be an async function")
             return result
 
         options.setdefault("wait", math.inf)
         acquisition = Acquisition(self._transport, name, options, block=True)
-        await lead(acquisition, ensure, lambda grant: partial(call, AsyncLease(grant)))
+        leader = Leader(
+            acquisition,
+            lambda grant: partial(call, AsyncLease(grant)),
+            is_async=True,
+            ensure=ensure,
+            stop=stop,
+            on_error=on_error,
+        )
+        await leader.run()
 
     async def partitions(
         self,

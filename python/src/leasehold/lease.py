@@ -1,4 +1,4 @@
-"""Leases: acquiring, local validity, renewal on use, release, and leader election.
+"""Leases: acquiring, local validity, renewal on use, and release.
 
 Invariants: validity counts from before the answered attempt was sent; a lease that has ended never becomes valid
 again; and an acquire that returns no lease is canceled if the cluster may have executed it.
@@ -15,7 +15,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal, NoReturn, TypedDict
 
@@ -31,10 +31,8 @@ from ._watch import Backup, Watch, Work, check_renew_for
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
-Round = Callable[[], Awaitable[Decision]]
 LossCallback = Callable[[LeaseLostError], object]
 _GRANT = ("token", "ttlMs", "remainingMs")
-_DRAIN_POLL = 0.05
 
 
 class LeaseOptions(TypedDict, total=False):
@@ -351,9 +349,17 @@ class Acquisition:
                 )
             self.renew_for = check_renew_for(self.request.renew_for)
 
-    async def acquire(self, kind: Literal["acquire", "campaign"] = "acquire") -> Grant:
+    async def acquire(self) -> Grant:
         wait, abort = check_seconds(self.request.wait, "wait"), Abort()
-        operation = Operation(kind, self.request.name, kind == "acquire" and wait < math.inf, abort)
+        operation = Operation("acquire", self.request.name, wait < math.inf, abort)
+        return await self.transport.activity.track(operation, lambda: self._acquire(wait, abort))
+
+    async def campaign(self, abort: Abort) -> Grant:
+        """An acquire that a drain ends at once."""
+        wait, operation = (
+            check_seconds(self.request.wait, "wait"),
+            Operation("campaign", self.request.name, False, abort),
+        )
         return await self.transport.activity.track(operation, lambda: self._acquire(wait, abort))
 
     async def _acquire(self, wait: float, abort: Abort) -> Grant:
@@ -443,84 +449,6 @@ async def _acquire_once(
             call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
             raise
     return grant
-
-
-async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable[[Grant], Round]) -> None:
-    """`work` is called once for each grant, so that all of its rounds get the same lease object."""
-    ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
-    needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
-    activity = acquisition.transport.activity
-    await activity.run_loop(Operation("lead", acquisition.request.name), lambda: _lead(acquisition, needed, work))
-
-
-def is_caused_by_close(error: LeaseholdError) -> bool:
-    return error.code == "CLOSED" or (isinstance(error, LeaseLostError) and error.reason == "closed")
-
-
-async def _lead(acquisition: Acquisition, needed: float, work: Callable[[Grant], Round]) -> None:
-    activity = acquisition.transport.activity
-    try:
-        while not activity.draining:
-            try:
-                grant = await acquisition.acquire("campaign")
-            except LeaseholdError as error:
-                if activity.draining and error.code == "CLOSED":
-                    return
-                if not error.retryable and error.code != "LEASE_LOST":
-                    raise
-                if error.code != "LEASE_HELD":
-                    log.warning("campaigning for %s: %s", acquisition.request.name, error)
-            else:
-                grant.watch.start_work(Work())
-                term = grant.term = Term(grant)
-                rounds = functools.partial(_work_while_leader, grant, term, needed, acquisition.renew_for, work(grant))
-                stopped = await term.run(rounds)
-                await grant.finish(report_loss=stopped)
-                if stopped:
-                    return
-            campaign_at = time.monotonic() + jitter.uniform(0.5, 1.0)
-            while not activity.draining and time.monotonic() < campaign_at:
-                await acquisition.transport.runtime.sleep(_DRAIN_POLL)
-    except BaseException as error:
-        await acquisition.abandon()
-        if not (activity.closing and isinstance(error, LeaseholdError) and is_caused_by_close(error)):
-            raise
-
-
-async def _work_while_leader(grant: Grant, term: Term, needed: float, renew_for: float | None, work: Round) -> bool:
-    """Returns True if the work stopped, and False in a drain, or if the lease was lost or could not be renewed."""
-    while not grant.activity.draining:
-        try:
-            term.begin_round()
-            await grant.ensure(needed)
-            if grant.activity.draining:
-                break
-            grant.transport.check_open()
-            if renew_for is None:
-                decision = await work()
-            else:
-                grant.watch.start_work(this_round := Work(renew_for))
-                try:
-                    decision = await work()
-                finally:
-                    grant.watch.end_work(this_round)
-                # A leader whose rounds all give up on the loss signal would otherwise keep the lease.
-                if decision == "again" and grant.transport.clock.now() >= this_round.renew_until:
-                    log.warning("leading %s: a round took longer than renew_for (%g s)", grant.name, renew_for)
-                    return False
-        except LeaseholdError as error:
-            lost = isinstance(error, LeaseLostError) and error.token == grant.token and error.reason != "forked"
-            if not lost and not (error in grant.failed_renewals and error.retryable):
-                raise
-            if not is_caused_by_close(error):  # The drain has warned.
-                log.warning("leading %s: %s", grant.name, error)
-            return False
-        if decision == "stop":
-            return True
-        if decision != "again":
-            raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
-        await grant.transport.runtime.sleep(0)
-    return False
 
 
 async def _wait_lost(grant: Grant, timeout: Duration | None) -> LeaseLostError | None:

@@ -9,11 +9,11 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 
+from .._callbacks import Event
 from .._runtime import call_on_loop, run
 from ..lease import AsyncLease, Grant, Lease
 
 Job = Callable[[], Awaitable[None]]
-Event = threading.Event | asyncio.Event
 
 
 class Jobs:

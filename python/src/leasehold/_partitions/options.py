@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 from collections.abc import Callable
 from typing import Literal
 
-from .._callbacks import Callback
+from .._callbacks import Callback, Event, check_stop
 from .._config import Duration, check_name, check_seconds
 from .._watch import check_renew_for
 from ..errors import InvalidArgumentError
-from .jobs import Event
 from .shares import WORKERS_SUFFIX, check_count
 
 PartitionDecision = Literal["again", "idle", "stop"]
@@ -42,10 +39,7 @@ class Options:
 
         if len(check_name(name)) > _NAME_MAX:
             raise InvalidArgumentError(f"name must be at most {_NAME_MAX} bytes, because the workers hold NAME/workers")
-        if stop is not None and not _is_event(stop, is_async):
-            kind = "an asyncio.Event" if is_async else "a threading.Event"
-            raise InvalidArgumentError(f"stop must be {kind}; got {stop!r:.80}")
-        self.name, self.is_async, self.stop = name, is_async, stop
+        self.name, self.is_async, self.stop = name, is_async, check_stop(stop, is_async)
         self.count = check_count(count)
         self.ttl = check_seconds(ttl, "ttl", 0.1, 86400)
         self.renew_for = None if renew_for is None else check_renew_for(renew_for)
@@ -55,12 +49,3 @@ class Options:
         self.setup = optional("setup", setup, "partition", "lease", "ending")
         self.cleanup = optional("cleanup", cleanup, "partition", "lease", "state")
         self.on_error = optional("on_error", on_error, "error", "partition")
-
-
-def _is_event(stop: object, is_async: bool) -> bool:
-    """The events of gevent and multiprocessing are no subclasses of `threading.Event`."""
-    return (
-        inspect.isroutine(getattr(stop, "is_set", None))
-        and not isinstance(stop, type)
-        and isinstance(stop, asyncio.Event) == is_async
-    )
