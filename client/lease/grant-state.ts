@@ -17,6 +17,9 @@
  *
  * `close({ drain })` ends nothing until it becomes `close({ release })`. A revocation is a loss in every row.
  *
+ * Three exceptions stay for released programs: `run()` without `renewFor` throws no loss; work that outlasts
+ * `close({ release })` throws although nothing was lost; and `lease.lost` can change to `revoked`.
+ *
  * test/client/lease/grant-state/ checks the invariants in every reachable state. The main ones:
  * - No handle is live once a request that can end the grant has been sent, unless every such attempt was refused.
  * - At most one such request is in flight.
@@ -165,7 +168,7 @@ export function failureOfFinish(
   if (generation !== before.generation) return null
   // If the lease expired while the release was in flight, the work had already finished.
   if (before.handle === 'live') return reply === 'expired' || reply === 'noReply' ? null : reply
-  // Since 0.5.0, work that outlasts `close({ release })` throws even though its lease has not expired yet.
+  // The holder has not given up a `closed` handle, so work that outlasts `close({ release })` throws.
   const wasGivenUp = before.intent !== 'hold' && before.handle !== 'closed'
   return wasGivenUp ? null : lossReasonOf(before)
 }

@@ -284,7 +284,7 @@ export class Lease implements AsyncDisposable {
       throwIfLost([grant])
       return result
     }
-    // Without `renewFor`, a loss has never been thrown. It causes a warning.
+    // Without `renewFor`, a loss is not thrown. An expiry causes a warning.
     grant.startWork(null)
     try {
       return await work(this.lostSignal())
