@@ -52,7 +52,7 @@ export const checkerMutants: readonly Mutant[] = [
   {
     name: 'simulation: renewFor renews only once',
     violates: 'on a healthy cluster, a holder that keeps working loses no lease',
-    find: 'if (dueInMs <= 0 && grant.renewal === null) {',
+    find: 'if (dueInMs <= 0 && grant.renewals.inFlight === null) {',
     replace: 'if (dueInMs <= 0 && this.#renewal === null) {',
     ...RAFT_SIMULATION,
   },

@@ -33,7 +33,7 @@ const fetchOf = (fault: string) =>
 
 function exampleOf(guide: string, file: string, edits: Record<string, string>): string {
   const { text } = stepsOfPage(`docs/guides/${guide}.md`).find((step) => step.kind === 'file' && step.name === file)!
-  return edited(text, { 'http://127.0.0.1:7420': url, ...edits })
+  return edited(text.replace('http://127.0.0.1:7420', url), edits)
 }
 
 async function run(t: Test, ...example: Parameters<typeof exampleOf>) {
@@ -60,7 +60,7 @@ t.test('the example router retries what a broken worker fails, and passes on oth
     ", 'w3', 'w4', 'w5', 'w6'": '',
     "'3s'": "'1h'",
     '[id, previousPort]': '[id, previousPort], { execArgv: [] }',
-    'stop.abort()': 'process.exit()',
+    "client.close({ drain: '25s' })": 'process.exit()',
     'response.end(': "response.writeHead(id === 'w1' ? Number(request.url.slice(1)) : 404).end(",
   })
   writeFileSync(file, source)
@@ -113,7 +113,9 @@ t.test('a script whose work fails stops, releases its lock, and keeps the exit c
 
 t.test('the observer of an election survives an outage', async (t) => {
   await cluster.kill('n1')
-  const source = exampleOf('leader-election', 'observer.mjs', { '] })': "], timeout: '1s' })" })
+  const source = exampleOf('leader-election', 'observer.mjs', {
+    'createClient()': `createClient({ endpoints: ['${url}'], timeout: '1s' })`,
+  })
   const { output } = startProgram(t, 'js', source, {})
   await waitFor("the client's timeout has passed", () => output().includes('No member could be reached in time'))
   await cluster.serve('n1')
