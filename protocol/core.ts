@@ -11,10 +11,12 @@ export * from './operations/common.js'
 export { type Field, NAME, TOKEN } from './operations/fields.js'
 export * from './operations/leases.js'
 export type * from './operations/operation.js'
+export * from './operations/outcomes.js'
 export type { SuspensionReason } from './operations/quotas.js'
 export * from './operations/watches.js'
 export * from './operations/workers.js'
 export * from './ops.js'
+export * from './partition-rules.js'
 export { invalidArgument, invalidValue, ProtocolError } from './protocol-error.js'
 export * from './tls/certificate-reader.js'
 export * from './tls/chain.js'
@@ -33,6 +35,7 @@ export {
   FIRST_REVISION,
   negotiateRevision,
   OUTAGE_POLICY_REVISION,
+  OUTCOME_REVISION,
   QUOTA_CONDITION_REVISION,
   REVISION,
   REVISION_HEADER,

@@ -115,6 +115,7 @@ export const ERRORS = {
   ACCESS_CONFLICT: row(45, 409, false, 'Access conflict', 'Nothing was changed. See the error detail.'),
   WORKER_NOT_FOUND: row(46, 404, false, 'No such worker', 'List the workers with GET /v1/pools/{name}/workers.'),
   STILL_WAITING: row(47, 409, true, 'Still waiting', 'Repeat the request now, with the same Idempotency-Key.'),
+  JOB_NOT_FOUND: row(48, 404, false, 'No such job', 'List jobs, leaders and partition groups with GET /v1/jobs.'),
   ABORTED: row(0, 0, false, 'Aborted by the caller', "The call's AbortSignal was aborted."),
   UNREACHABLE: row(
     0,

@@ -136,5 +136,8 @@ export const SUBSCRIPTION_FORMAT = 7
 /** Records the old and new settings of quotas and pools in the history. */
 export const SETTING_HISTORY_FORMAT = 7
 
+/** Adds outcome records, and the windows of jobs with attempts. */
+export const OUTCOME_FORMAT = 7
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -27,6 +27,7 @@ export type {
   PoolEvent,
   QuotaChange,
   QuotaEvent,
+  RunOutcome,
 } from './history/events.js'
 export {
   EVENT_GROUPS,

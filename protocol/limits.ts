@@ -30,6 +30,16 @@ export const LIMITS = {
   lostWaiterKeptMs: 5 * SECOND_MS,
   handoverDrainMsMax: HOUR_MS,
 
+  // outcome records
+  outcomeRecordsMax: 20_000,
+  /** How long a record outlasts its last change, or twice that after a failure. It covers a monthly job. */
+  outcomeKeptMs: 35 * 24 * HOUR_MS,
+  errorBytesMax: 128,
+  errorMessageBytesMax: 256,
+  attemptsMax: 100,
+  expectEveryMsMin: SECOND_MS,
+  expectEveryMsMax: 400 * 24 * HOUR_MS,
+
   // tombstones of ended grants
   tombstoneKeptMs: HOUR_MS,
   tombstonesMax: 131_072,

@@ -131,6 +131,15 @@ export const COMMAND_CASES: Record<NamesWith<{ kind: 'command' | 'internal' }>, 
     }),
   ],
   revoke: [after(({ name }) => [build.acquire(name), build.revoke(name)])],
+  hang: [
+    applying(({ cluster, name }) => {
+      cluster.apply(build.acquire(name, { record: 'partition' }))
+      return { op: OP.hang, principal: TEAM, name, slot: 0, token: cluster.machine.position.token, ttlMs: 10_000 }
+    }),
+  ],
+  jobDelete: [
+    after(({ name }) => [build.acquire(name, { record: 'job' }), { op: OP.jobDelete, principal: TEAM, name }]),
+  ],
   cancelWait: [
     after((subject) => [
       build.acquire(subject.name),

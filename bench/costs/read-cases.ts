@@ -96,6 +96,7 @@ export const READ_CASES: Record<NamesWith<{ paged: true } | { servedBy: 'barrier
     reading(({ machine }) => readLease(machine, 'team/jobs/0', undefined)),
     reading(({ machine }) => machine.waiters('team/jobs/0', PAGE_ROWS).waiters, { variant: 'of waiters' }),
   ],
+  backoff: [reading(({ machine }) => machine.backoff('team/jobs/0', 0))],
   list: [
     ...forBoth(({ machine }, auth) => listLeases(machine, auth, PAGE).rows),
     searching('by a holder of a tenth of the leases', { holder: 'worker-1' }),

@@ -5,25 +5,29 @@
  *   plan, anchor   [kind, from, to], and then true for the anchor of a subscription
  *   erased, kept   [kind, usage, plans, anchors]
  *   settings       ['settings', omitted, n × (setting, from, to)]
+ *   outcome        ['succeeded'] or ['failed', error]
  */
 import type { SettingChange } from '../setting-changes.js'
 import { checkInteger, checkNatural, checkText } from '../validate/checks.js'
 import type { HistoryEvent, QuotaChange } from './events.js'
 
 /** The fields that the hash does not cover. An event has at most one of them. */
-export type EventDetails = Pick<HistoryEvent, 'change' | 'settings'>
+export type EventDetails = Pick<HistoryEvent, 'change' | 'settings' | 'outcome'>
 
-export const hasDetails = ({ change, settings }: EventDetails): boolean =>
-  change !== undefined || settings !== undefined
+export const hasDetails = ({ change, settings, outcome }: EventDetails): boolean =>
+  change !== undefined || settings !== undefined || outcome !== undefined
 
 /** The event must have details. */
-export function detailFields({ change, settings }: EventDetails): readonly unknown[] {
+export function detailFields({ change, settings, outcome }: EventDetails): readonly unknown[] {
+  if (outcome !== undefined) return outcome.result === 'failed' ? ['failed', outcome.error] : ['succeeded']
   if (settings === undefined) return changeFields(change!)
   return ['settings', settings.omitted, ...settings.changes.flatMap(({ setting, from, to }) => [setting, from, to])]
 }
 
 /** Ignores a kind that a later version added. Throws ProtocolError if the fields are malformed. */
 export function detailsFromFields(fields: readonly unknown[]): EventDetails {
+  if (fields[0] === 'succeeded') return { outcome: { result: 'succeeded' } }
+  if (fields[0] === 'failed') return { outcome: { result: 'failed', error: checkText(fields[1], 'outcome.error') } }
   if (fields[0] !== 'settings') {
     const change = changeFromFields(fields)
     return change === undefined ? {} : { change }

@@ -108,6 +108,13 @@ export interface ChangedSettings {
   readonly omitted: number
 }
 
+/** How the last run or round under a grant ended. */
+export interface RunOutcome {
+  readonly result: 'succeeded' | 'failed'
+  /** If it failed, the class and code of the error, never its message. */
+  readonly error?: string
+}
+
 /** One entry of the cluster's history. */
 export interface HistoryEvent {
   /** Position in the history, starting at 1. */
@@ -137,6 +144,8 @@ export interface HistoryEvent {
   readonly change?: QuotaChange
   /** Only for readers with `quota:read` or `pool:read` on the name. The hash does not cover it either. */
   readonly settings?: ChangedSettings
+  /** For the end of a job's run, a leader's term or a partition's tenure. The hash does not cover it either. */
+  readonly outcome?: RunOutcome
 }
 
 /** A history event with its hash and its predecessor's, both SHA-256 in lower-case hex. */

@@ -54,6 +54,9 @@ export const OP = {
   keyAssignments: 50,
   keySubscribe: 51,
   usageSubscribe: 52,
+  backoff: 53,
+  hang: 54,
+  jobDelete: 55,
 } as const
 
 /** Operations that only members append to the log. */
@@ -101,6 +104,8 @@ export const CHANGES: ReadonlySet<number> = new Set([
   OP.keepRecord,
   OP.usageReverse,
   OP.usageSubscribe,
+  OP.hang,
+  OP.jobDelete,
 ])
 
 export const WORK_CLASSES = {
@@ -155,6 +160,9 @@ export const WORK_CLASSES = {
   [OP.keyAssignments]: 6,
   [OP.keySubscribe]: 4,
   [OP.usageSubscribe]: 4,
+  [OP.backoff]: 5,
+  [OP.hang]: 2,
+  [OP.jobDelete]: 4,
 } as const
 
 // biome-ignore format: one line for each function
@@ -167,6 +175,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.assignments, o.next, o.plansLeft, o.anchorsLeft],
     toObject: (v) => ({ assignments: v[0], next: v[1], plansLeft: v[2], anchorsLeft: v[3] }),
   },
+  'backoffMs failedToken': {
+    toArray: (o) => [o.backoffMs, o.failedToken],
+    toObject: (v) => ({ backoffMs: v[0], failedToken: v[1] }),
+  },
   'clusterMs': {
     toArray: (o) => [o.clusterMs],
     toObject: (v) => ({ clusterMs: v[0] }),
@@ -174,6 +186,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'cursor': {
     toArray: (o) => [o.cursor],
     toObject: (v) => ({ cursor: v[0] }),
+  },
+  'deleted': {
+    toArray: (o) => [o.deleted],
+    toObject: (v) => ({ deleted: v[0] }),
   },
   'detail retryAfterMs cost most': {
     toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most],
@@ -191,13 +207,17 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.events, o.next],
     toObject: (v) => ({ events: v[0], next: v[1] }),
   },
+  'failures backoffMs window attempt': {
+    toArray: (o) => [o.failures, o.backoffMs, o.window, o.attempt],
+    toObject: (v) => ({ failures: v[0], backoffMs: v[1], window: v[2], attempt: v[3] }),
+  },
   'freed': {
     toArray: (o) => [o.freed],
     toObject: (v) => ({ freed: v[0] }),
   },
-  'holder remainingMs meta replayed': {
-    toArray: (o) => [o.holder, o.remainingMs, o.meta, o.replayed],
-    toObject: (v) => ({ holder: v[0], remainingMs: v[1], meta: v[2], replayed: v[3] }),
+  'holder remainingMs meta replayed job': {
+    toArray: (o) => [o.holder, o.remainingMs, o.meta, o.replayed, o.job],
+    toObject: (v) => ({ holder: v[0], remainingMs: v[1], meta: v[2], replayed: v[3], job: v[4] }),
   },
   'holder token slot slots ttlMs remainingMs state meta': {
     toArray: (o) => [o.holder, o.token, o.slot, o.slots, o.ttlMs, o.remainingMs, o.state, o.meta],
@@ -299,6 +319,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.name, o.prefix, o.cursor, o.limit],
     toObject: (v) => ({ op: v[0], name: v[1], prefix: v[2], cursor: v[3], limit: v[4] }),
   },
+  'op name slot': {
+    toArray: (o) => [o.op, o.name, o.slot],
+    toObject: (v) => ({ op: v[0], name: v[1], slot: v[2] }),
+  },
   'op name tenant': {
     toArray: (o) => [o.op, o.name, o.tenant],
     toObject: (v) => ({ op: v[0], name: v[1], tenant: v[2] }),
@@ -335,6 +359,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.principal, o.id, o.hasIdempotencyKey, o.hasRoom, o.item],
     toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], hasIdempotencyKey: v[3], hasRoom: v[4], item: v[5] }),
   },
+  'op principal name': {
+    toArray: (o) => [o.op, o.principal, o.name],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2] }),
+  },
   'op principal name durationMs request': {
     toArray: (o) => [o.op, o.principal, o.name, o.durationMs, o.request],
     toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], durationMs: v[3], request: v[4] }),
@@ -358,6 +386,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'op principal name request': {
     toArray: (o) => [o.op, o.principal, o.name, o.request],
     toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], request: v[3] }),
+  },
+  'op principal name slot token ttlMs': {
+    toArray: (o) => [o.op, o.principal, o.name, o.slot, o.token, o.ttlMs],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], slot: v[3], token: v[4], ttlMs: v[5] }),
   },
   'op principal name spec request': {
     toArray: (o) => [o.op, o.principal, o.name, o.spec, o.request],
@@ -483,6 +515,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.replayed],
     toObject: (v) => ({ replayed: v[0] }),
   },
+  'state window retryInMs holder error message': {
+    toArray: (o) => [o.state, o.window, o.retryInMs, o.holder, o.error, o.message],
+    toObject: (v) => ({ state: v[0], window: v[1], retryInMs: v[2], holder: v[3], error: v[4], message: v[5] }),
+  },
   'subject': {
     toArray: (o) => [o.subject],
     toObject: (v) => ({ subject: v[0] }),
@@ -503,9 +539,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.token, o.replayed],
     toObject: (v) => ({ token: v[0], replayed: v[1] }),
   },
-  'token ttlMs remainingMs replayed holder clusterMs slot slots': {
-    toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots],
-    toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7] }),
+  'token ttlMs remainingMs replayed holder clusterMs slot slots recorded': {
+    toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots, o.recorded],
+    toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7], recorded: v[8] }),
   },
   'usage next': {
     toArray: (o) => [o.usage, o.next],

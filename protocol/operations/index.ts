@@ -10,6 +10,7 @@ import { ALLOWANCE_OPS } from './allowances.js'
 import { CLUSTER_OPS, INTERNAL_OPS } from './cluster.js'
 import { LEASE_OPS } from './leases.js'
 import type { CommandOperation, Decoded, Operation, QueryOperation } from './operation.js'
+import { OUTCOME_OPS } from './outcomes.js'
 import { POOL_OPS } from './pools.js'
 import { QUOTA_OPS } from './quotas.js'
 import { WATCH_OPS } from './watches.js'
@@ -17,6 +18,7 @@ import { WORKER_OPS } from './workers.js'
 
 /** Written out, or the compiler would repeat the type of every field in this module's declaration file. */
 type Operations = typeof LEASE_OPS &
+  typeof OUTCOME_OPS &
   typeof QUOTA_OPS &
   typeof ALLOWANCE_OPS &
   typeof POOL_OPS &
@@ -27,6 +29,7 @@ type Operations = typeof LEASE_OPS &
 
 export const OPERATIONS: Operations = {
   ...LEASE_OPS,
+  ...OUTCOME_OPS,
   ...QUOTA_OPS,
   ...ALLOWANCE_OPS,
   ...POOL_OPS,

@@ -4,10 +4,22 @@ import { checkRequestKey, checkSeq } from '../codec/layout.js'
 import { listOf, nested, omittedIf, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
 import { ACKNOWLEDGE_FORMAT, FIRST_FORMAT, KEEP_LEASE_FORMAT, SLOTS_FORMAT, WAIT_FOREVER_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
+import { invalidArgument } from '../protocol-error.js'
 import { checkString } from '../validate/checks.js'
 import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
 import { flag, integer, NAME, natural, nullable, scalar, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
 import { command, query } from './operation.js'
+import {
+  type AttemptOptions,
+  attemptFields,
+  checkReport,
+  checkStart,
+  JOB_HELD_FIELD,
+  RECORDED_FIELD,
+  type RecordStart,
+  reportFields,
+  startFields,
+} from './outcomes.js'
 
 const META = nullable(
   text(`Text for others to read, at most ${LIMITS.metaBytesMax} bytes`, (value, name) =>
@@ -33,6 +45,7 @@ export const GRANTED = reply({
     ),
   ),
   ...SLOT_UNLESS_EXCLUSIVE,
+  recorded: RECORDED_FIELD,
 })
 
 /** An acquire's reply with code OFFERED. */
@@ -50,7 +63,13 @@ export const WAITING = reply({ waiter: natural<WaiterId>('Identifies the place i
 const ENDS_IN_MS = natural('Time until the lease expires, the offer lapses or the lock-delay ends, depending on state')
 
 /** Code LEASE_HELD. It describes the holder that expires first, or during a lock-delay the last holder. */
-export const HELD = reply({ holder: NAME, remainingMs: ENDS_IN_MS, meta: META, replayed: REPLAYED })
+export const HELD = reply({
+  holder: NAME,
+  remainingMs: ENDS_IN_MS,
+  meta: META,
+  replayed: REPLAYED,
+  job: JOB_HELD_FIELD,
+})
 
 export const HANDED_OVER = reply({ replayed: REPLAYED })
 
@@ -127,60 +146,94 @@ const SEQ = integer(1, Number.MAX_SAFE_INTEGER, "A sequence number of the sessio
 export const mayWait = (acquire: { readonly waitMs: number; readonly waitForever?: boolean }): boolean =>
   acquire.waitMs > 0 || acquire.waitForever === true
 
+type Acquiring = RecordStart &
+  AttemptOptions &
+  Parameters<typeof mayWait>[0] & { readonly lockDelayMs: number; readonly slots?: number }
+
+function checkAcquire(acquire: Acquiring): void {
+  checkStart(acquire)
+  if (acquire.attempts === undefined) {
+    if ((acquire.atLeastMs ?? acquire.window) !== undefined) throw invalidArgument('atLeastMs and window need attempts')
+  } else if (acquire.record !== 'job') throw invalidArgument('attempts needs record "job"')
+  else if (mayWait(acquire) || acquire.lockDelayMs > 0 || (acquire.slots ?? 1) > 1)
+    throw invalidArgument('attempts cannot be combined with a wait, a lock-delay or slots')
+}
+
 export const LEASE_OPS = {
-  acquire: command({
-    number: 1,
-    format: FIRST_FORMAT,
-    fields: {
-      name: NAME,
-      holder: NAME,
-      ttlMs: withDefault(
-        integer(LIMITS.ttlMsMin, LIMITS.ttlMsMax, 'The lease expires unless renewed in this time'),
-        LIMITS.ttlMsDefault,
-      ),
-      waitMs: withDefault(integer(0, LIMITS.waitMsMax, 'How long to wait if the lease is held'), 0),
-      priority: withDefault(integer(LIMITS.priorityMin, LIMITS.priorityMax, 'Higher priorities are served first'), 0),
-      lockDelayMs: withDefault(
-        integer(0, LIMITS.lockDelayMsMax, 'How long the lease stays unavailable after it expires or is revoked'),
-        0,
-      ),
-      meta: withDefault(META, null),
-      slots: trailing(
-        withDefault(
-          integer(1, LIMITS.slotsMax, 'The most holders that may share the lease with this grant, itself included'),
-          1,
+  acquire: command(
+    {
+      number: 1,
+      format: FIRST_FORMAT,
+      fields: {
+        name: NAME,
+        holder: NAME,
+        ttlMs: withDefault(
+          integer(LIMITS.ttlMsMin, LIMITS.ttlMsMax, 'The lease expires unless renewed in this time'),
+          LIMITS.ttlMsDefault,
         ),
-        { format: SLOTS_FORMAT, absent: 1 },
-      ),
-      groups: GROUPS,
-      waitForever: tagged(flag('Wait without a time limit, instead of for waitMs'), {
-        tag: 1,
-        format: WAIT_FOREVER_FORMAT,
-        droppable: true,
-        absent: false,
-      }),
+        waitMs: withDefault(integer(0, LIMITS.waitMsMax, 'How long to wait if the lease is held'), 0),
+        priority: withDefault(integer(LIMITS.priorityMin, LIMITS.priorityMax, 'Higher priorities are served first'), 0),
+        lockDelayMs: withDefault(
+          integer(0, LIMITS.lockDelayMsMax, 'How long the lease stays unavailable after it expires or is revoked'),
+          0,
+        ),
+        meta: withDefault(META, null),
+        slots: trailing(
+          withDefault(
+            integer(1, LIMITS.slotsMax, 'The most holders that may share the lease with this grant, itself included'),
+            1,
+          ),
+          { format: SLOTS_FORMAT, absent: 1 },
+        ),
+        groups: GROUPS,
+        waitForever: tagged(flag('Wait without a time limit, instead of for waitMs'), {
+          tag: 1,
+          format: WAIT_FOREVER_FORMAT,
+          droppable: true,
+          absent: false,
+        }),
+        ...startFields(2),
+        ...attemptFields(4),
+      },
+      reply: GRANTED,
+      workClass: 'acquire',
+      permissions: ['lease:hold'],
+      requestToken: 'beforeTrailing',
+      growth: 'disk',
+      sessions: true,
     },
-    reply: GRANTED,
-    workClass: 'acquire',
-    permissions: ['lease:hold'],
-    requestToken: 'beforeTrailing',
-    growth: 'disk',
-    sessions: true,
-  }),
-  renew: command({ ...BY_HOLDER, number: 2, reply: GRANTED, workClass: 'renew' }),
-  release: command({
-    ...BY_HOLDER,
-    number: 3,
-    fields: {
-      ...BY_HOLDER.fields,
-      keepMs: tagged(
-        integer(1, LIMITS.ttlMsMax, 'Only for a release: keep the lease held for this long, but not past its expiry'),
-        { tag: 1, format: KEEP_LEASE_FORMAT },
-      ),
+    checkAcquire,
+  ),
+  renew: command(
+    {
+      ...BY_HOLDER,
+      number: 2,
+      fields: { ...BY_HOLDER.fields, ...startFields(1), ...reportFields(3) },
+      reply: GRANTED,
+      workClass: 'renew',
     },
-    reply: HANDED_OVER,
-    workClass: 'release',
-  }),
+    (renew) => {
+      checkStart(renew)
+      checkReport(renew)
+    },
+  ),
+  release: command(
+    {
+      ...BY_HOLDER,
+      number: 3,
+      fields: {
+        ...BY_HOLDER.fields,
+        keepMs: tagged(
+          integer(1, LIMITS.ttlMsMax, 'Only for a release: keep the lease held for this long, but not past its expiry'),
+          { tag: 1, format: KEEP_LEASE_FORMAT },
+        ),
+        ...reportFields(2),
+      },
+      reply: HANDED_OVER,
+      workClass: 'release',
+    },
+    checkReport,
+  ),
   /** Offers the lease to the waiter whose holder name is `to`. */
   transfer: command({
     ...BY_HOLDER,

@@ -41,6 +41,7 @@ import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
 import { consoleRoutes, isBrowserAtRoot, type LoadConsole, redirectToConsole } from './routes/console.js'
 import { healthRoutes } from './routes/health.js'
 import { historyRoutes } from './routes/history.js'
+import { jobRoutes } from './routes/jobs.js'
 import { leaseRoutes } from './routes/leases.js'
 import { metricsRoutes } from './routes/metrics.js'
 import { describeRoutes, openapiRoute } from './routes/openapi.js'
@@ -112,6 +113,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
   leaseRoutes(app, context)
+  jobRoutes(app, context)
   quotaRoutes(app, context, options.askPeers)
   takeRoutes(app, context)
   keyRoutes(app, context)

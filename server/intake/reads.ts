@@ -80,6 +80,8 @@ function executeRead(
       const { rows, next } = listLeases(state, auth, query)
       return OPERATIONS.list.reply.encode({ leases: rows, next })
     }
+    case OP.backoff:
+      return OPERATIONS.backoff.reply.encode(state.backoff(query.name, query.slot))
     case OP.quotaGet: {
       const quota = state.quota(query.name)
       if (quota === null) return notFound('QUOTA_NOT_FOUND', `there is no quota ${query.name}`)

@@ -8,6 +8,7 @@ import type {
   PoolEvent,
   QuotaChange,
   QuotaEvent,
+  RunOutcome,
   SettingChange,
 } from '@leasehold/protocol'
 import {
@@ -61,6 +62,11 @@ export class EventRecorder {
       renewals: lease.renewals,
       vacant,
     })
+  }
+
+  /** Adds the outcome of a grant's work to the event of its end, which was just emitted. */
+  addOutcome(outcome: RunOutcome | undefined): void {
+    if (outcome !== undefined) Object.assign(this.#events.at(-1)!, { outcome })
   }
 
   /** Emits a quota event. For a block or a change of a plan override, `holder` is the affected key. */

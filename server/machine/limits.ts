@@ -22,6 +22,10 @@ export const MACHINE_LIMITS = {
   holdEveryMs: LIMITS.holdEveryMs,
   tokenMax: LIMITS.tokenMax,
   membersMax: LIMITS.membersMax,
+  outcomeRecordsMax: LIMITS.outcomeRecordsMax,
+  outcomeKeptMs: LIMITS.outcomeKeptMs,
+  /** A failure of work that is running again counts as recent for this long. It exceeds the longest backoff of a worker. */
+  failingMs: 300_000,
   clusterEventsMax: 1_000,
   quotasMax: LIMITS.quotasMax,
   quotaDepthMax: LIMITS.quotaDepthMax,
@@ -67,6 +71,7 @@ export function assertMachineLimits(l: MachineLimits): void {
     [l.tombstonesMax % l.tombstonesPerRow === 0, 'tombstonesPerRow must divide tombstonesMax'],
     [l.tombstonesMax >= 2 * l.tombstonesPerRow, 'tombstonesMax must allow at least two rows'],
     [l.renewalsPerRow >= 1, 'renewalsPerRow must be at least 1'],
+    [l.outcomeRecordsMax >= 1, 'outcomeRecordsMax must be at least 1'],
     [l.sweepPerEntryMax >= 1, 'sweepPerEntryMax must be at least 1'],
     [l.backlogPerEntryMax >= 1, 'backlogPerEntryMax must be at least 1'],
     [l.holdMs < l.holdEveryMs, 'holdMs must be less than holdEveryMs'],

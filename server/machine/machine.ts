@@ -66,6 +66,7 @@ import {
   trimTombstones,
   waiterLost,
 } from './commands/internal.js'
+import { hang, jobDelete } from './commands/outcomes.js'
 import { poolDelete, poolSet } from './commands/pools.js'
 import { keyPlanSet, keyRecordsOf, quotaDelete, quotaSet } from './commands/quotas.js'
 import { revoke } from './commands/revoke.js'
@@ -80,6 +81,8 @@ import type { StoredKeySet } from './issuer-key-sets.js'
 import { drainBacklog } from './leases/backlog-steps.js'
 import { type LeaseSearch, type SearchResult, searchLeases } from './leases/search.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
+import { type JobView, jobView, jobViews } from './outcomes/job-views.js'
+import { backoffMsOf } from './outcomes/runs.js'
 import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
 import { DONE } from './replies.js'
@@ -142,7 +145,8 @@ export class Machine {
       state.assignments.leftovers,
     ]
     const { usage, recentTakes, recentAdjustments, recentGrants } = state
-    // Usage has a budget of its own. Recent requests are bounded in number, and mostly outside the heap.
+    // Usage has a budget of its own. Recent requests are bounded in number, and mostly outside the heap. Outcome
+    // records are bounded in number too, and must not make an acquire fail.
     this.tables = [
       ...tables,
       usage.windows,
@@ -150,6 +154,7 @@ export class Machine {
       recentTakes.table,
       recentAdjustments.table,
       recentGrants.table,
+      state.outcomes.table,
     ]
     this.#sizedTables = tables
   }
@@ -314,6 +319,28 @@ export class Machine {
   /** Unix time in seconds at which the lease's longest wait began, or 0 if it has no waiters or that is unknown. */
   waitingSinceS(name: string): number {
     return this.#state().waiters.longestWaiting(name)?.sinceS ?? 0
+  }
+
+  /** The job, leader or partition group with this name, or null if it has no record. `wallMs` is the reader's clock. */
+  job(name: string, wallMs: number): JobView | null {
+    return jobView(this.#state(), name, wallMs)
+  }
+
+  /** All jobs, leaders and partition groups whose names start with `prefix`, by name. */
+  jobs(prefix: string, wallMs: number): readonly JobView[] {
+    return jobViews(this.#state(), prefix, wallMs)
+  }
+
+  /** The reply to a Backoff query. */
+  backoff(name: string, slot: number): { readonly backoffMs: number; readonly failedToken: number } {
+    const record = this.#state().outcomes.get(name, slot)
+    if (record === undefined) return { backoffMs: 0, failedToken: 0 }
+    const failedToken = record.failures > 0 ? record.lastFailure!.token : 0
+    return { backoffMs: backoffMsOf(this.#state(), record), failedToken }
+  }
+
+  get outcomeRecordCount(): number {
+    return this.#rawState.outcomes.table.size
   }
 
   quota(name: string): QuotaView | null {
@@ -562,6 +589,10 @@ function execute(state: State, command: Command): Reply {
       return acknowledge(state, command)
     case OP.keepRecord:
       return keepRecord(state, command)
+    case OP.hang:
+      return hang(state, command)
+    case OP.jobDelete:
+      return jobDelete(state, command)
     case OP.quotaSet:
       return quotaSet(state, command)
     case OP.quotaDelete:

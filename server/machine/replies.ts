@@ -16,6 +16,7 @@ import {
   OFFERED,
   OK,
   QUEUED,
+  type Recorded,
   type Reply,
   type ReplyCodec,
   WAITING,
@@ -30,7 +31,7 @@ export const DONE: Reply = { code: OK, fields: [] }
 
 export const ok = <T>(codec: ReplyCodec<T>, reply: T): Reply => ({ code: OK, fields: codec.encode(reply) })
 
-export function granted(lease: Lease, nowMs: number, replayed: boolean): Reply {
+export function granted(lease: Lease, nowMs: number, replayed: boolean, recorded?: Recorded): Reply {
   return ok(GRANTED, {
     token: fencingToken(lease.token),
     ttlMs: lease.ttlMs,
@@ -40,6 +41,7 @@ export function granted(lease: Lease, nowMs: number, replayed: boolean): Reply {
     clusterMs: clusterMs(nowMs),
     slot: slotOf(lease),
     slots: slotsOf(lease),
+    recorded,
   })
 }
 

@@ -19,6 +19,7 @@ import { Leases } from './leases/leases.js'
 import { Tombstones } from './leases/tombstones.js'
 import { WaitQueues } from './leases/wait-queues.js'
 import type { MachineLimits } from './limits.js'
+import { OutcomeRecords } from './outcomes/records.js'
 import { Pools } from './pools/pools.js'
 import { KeyPlans } from './quotas/key-plans.js'
 import { Quotas } from './quotas/quotas.js'
@@ -33,6 +34,7 @@ export class State {
   readonly events: EventRecorder
   readonly time: Time
   readonly tombstones: Tombstones
+  readonly outcomes: OutcomeRecords
   readonly scopes: Scopes
   readonly records: RequestRecords
   readonly members: Members
@@ -64,6 +66,7 @@ export class State {
     this.leases = new Leases(limits, () => this.startTimeS)
     this.time = new Time(this.meta, limits)
     this.tombstones = new Tombstones(limits)
+    this.outcomes = new OutcomeRecords(limits, this.time)
     this.scopes = new Scopes(limits, this.meta)
     this.records = new RequestRecords(limits, this.meta, this.scopes)
     this.members = new Members(limits, this.meta)
@@ -102,6 +105,7 @@ export class State {
     this.waiters.buildIndexes(this.time.nowMs)
     this.backlog.buildIndexes()
     this.tombstones.buildIndexes()
+    this.outcomes.buildIndexes()
     this.scopes.buildIndexes()
     this.quotas.buildIndexes()
     this.keyPlans.buildIndexes()

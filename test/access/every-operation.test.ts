@@ -138,6 +138,9 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   transfer: [[['x', 1, 'h'], 'lease:hold']],
   revoke: [[ONCE, 'lease:operate']],
   get: [[['x'], 'lease:read', 'lease:hold']],
+  backoff: [[['x', 0], 'lease:read', 'lease:hold']],
+  hang: [[['x', 0, 1, 1_000], 'lease:hold']],
+  jobDelete: [],
   list: [[PAGE, 'lease:read']],
   history: [
     [['x', null, null, 10], 'history:read'],

@@ -21,6 +21,10 @@ export class EmptyState implements AppliedState {
     plansLeft: 0,
     anchorsLeft: 0,
   })
+  job: AppliedState['job'] = () => null
+  jobs: AppliedState['jobs'] = () => []
+  backoff: AppliedState['backoff'] = () => ({ backoffMs: 0, failedToken: 0 })
+  outcomeRecordCount = 0
   keyRecords: AppliedState['keyRecords'] = () => null
   dateFloor: AppliedState['dateFloor'] = () => null
   wasTaken: AppliedState['wasTaken'] = () => false

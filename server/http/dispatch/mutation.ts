@@ -134,8 +134,14 @@ export async function submitCommand<Op extends ResultOp>(
   }
   const error = errorOfWire(code)
   if (error === 'LEASE_HELD') {
-    const held = HELD.decode(fields)
-    return sendProblem(request, reply, error, heldDetail(command, held.holder), held)
+    const { job, ...held } = HELD.decode(fields)
+    return sendProblem(
+      request,
+      reply,
+      error,
+      heldDetail(command, held.holder),
+      job === undefined ? held : { ...held, job },
+    )
   }
   if (error === 'LEASE_LOST') {
     const help =

@@ -29,6 +29,8 @@ export interface ResultNames {
   [OP.transfer]: 'Transferred'
   [OP.revoke]: 'Revoked'
   [OP.cancelWait]: 'Canceled'
+  [OP.hang]: 'HangReported'
+  [OP.jobDelete]: 'JobDeleted'
   [OP.quotaSet]: 'QuotaSetResponse'
   [OP.quotaDelete]: 'QuotaDeleted'
   [OP.keyPlanSet]: 'KeyPlan'
@@ -62,6 +64,8 @@ const BUILDERS: { readonly [Op in ResultOp]: Builder<Op> } = {
     canceled: true,
     matched: OPERATIONS.cancelWait.reply.decode(fields).matched === true,
   }),
+  [OP.hang]: () => ({}),
+  [OP.jobDelete]: (fields) => OPERATIONS.jobDelete.reply.decode(fields),
   [OP.quotaSet]: (fields, { name, spec }, { replica }) =>
     setBody(fields, name, specBody(withKeptAllowances(spec, replica.state.quotaSpec(name)))),
   [OP.quotaDelete]: (fields, { keepUsage }) => {
@@ -96,10 +100,11 @@ export function resultBody(context: Context, command: CommandOf<ResultOp>, { cod
 }
 
 function grantBody(fields: Fields, { name }: { readonly name: string }, { replica }: Context): Body<'Granted'> {
-  const { holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterMs } = GRANTED.decode(fields)
+  const { holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterMs, recorded } = GRANTED.decode(fields)
   const { clusterId } = replica.status
   // Only older members omit `clusterMs`, and this reply is from our own state machine.
-  return { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs: clusterMs! }
+  const body = { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs: clusterMs! }
+  return recorded === undefined ? body : { ...body, recorded }
 }
 
 function offerBody(fields: Fields, { name, holder }: CommandOf<typeof OP.acquire>, context: Context): Body<'Offered'> {

@@ -133,7 +133,11 @@ function holderRoutes(app: App, context: Context): void {
         response: responses({ 200: Released }, [...WRITE_ERRORS, 'LEASE_LOST', 'UPGRADE_PENDING']),
       },
     },
-    (request, reply) => execute(context, request, reply, OPERATIONS.release, { ...request.body, ...request.params }),
+    (request, reply) => {
+      if ((request.body.record ?? request.body.expectEveryMs) !== undefined)
+        throw new ProtocolError('INVALID_ARGUMENT', 'body: record and expectEveryMs do not apply to a release')
+      return execute(context, request, reply, OPERATIONS.release, { ...request.body, ...request.params })
+    },
   )
 }
 

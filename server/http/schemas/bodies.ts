@@ -4,10 +4,17 @@ import type * as access from './access.js'
 import type * as activity from './activity.js'
 import type * as assignments from './assignments.js'
 import type * as common from './common.js'
+import type * as jobs from './jobs.js'
 import type * as pool from './pool.js'
 import type * as quota from './quota.js'
 
-type Exports = typeof access & typeof activity & typeof assignments & typeof common & typeof pool & typeof quota
+type Exports = typeof access &
+  typeof activity &
+  typeof assignments &
+  typeof common &
+  typeof jobs &
+  typeof pool &
+  typeof quota
 type DeepReadonly<T> = { readonly [Key in keyof T]: DeepReadonly<T[Key]> }
 
 /** The names under which this folder exports object schemas. */

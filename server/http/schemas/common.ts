@@ -13,6 +13,7 @@ import {
   type EventCause,
   GRANTED,
   HOLDER_VIEW,
+  JOB_HELD,
   LEASE_OPS,
   LEASE_VIEW,
   LIMIT,
@@ -24,7 +25,9 @@ import {
   PERIODS,
   PREFIX,
   type QuotaChange,
+  RECORDED,
   REPLAYED,
+  type RunOutcome,
   TOKEN,
 } from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
@@ -59,7 +62,9 @@ export const NoQuery = Exact({})
 export const AcquireBody = Exact(requestProperties(omit(LEASE_OPS.acquire.fields, 'name', 'groups')))
 export const HolderQuery = Exact(requestProperties(omit(LEASE_OPS.revoke.fields, 'name')))
 /** Renew and release share it, because generated clients depend on its name. */
-export const TokenBody = Exact(requestProperties(omit(LEASE_OPS.release.fields, 'name')))
+export const TokenBody = Exact(
+  requestProperties(omit({ ...LEASE_OPS.release.fields, ...LEASE_OPS.renew.fields }, 'name')),
+)
 export const TransferBody = Exact(requestProperties(omit(LEASE_OPS.transfer.fields, 'name')))
 
 export const Limit = requestProperties({ LIMIT }).LIMIT
@@ -113,7 +118,16 @@ export const WatchQuery = Exact({ prefix: Prefix, after: After })
 
 export const ClusterId = Type.String({ description: 'Unique ID of the cluster. A restore creates a new one' })
 
-export const Granted = Type.Object({ name: Name, ...responseProperties(GRANTED.fields), clusterId: ClusterId })
+export const Granted = Type.Object({
+  name: Name,
+  ...omit(responseProperties(GRANTED.fields), 'recorded'),
+  clusterId: ClusterId,
+  recorded: Type.Optional(
+    Type.Object(responseProperties(RECORDED.fields), {
+      description: 'Present if the request has `record`, and the cluster keeps one',
+    }),
+  ),
+})
 export const Offered = Type.Object({
   name: Name,
   holder: Name,
@@ -182,6 +196,13 @@ export const Waiters = Type.Object({
   count: Count('Length of the whole queue'),
 })
 
+const Outcome = Type.Object(
+  {
+    result: Type.String({ description: 'succeeded or failed' }),
+    error: Type.Optional(Type.String({ description: "If it failed, the error's class and code" })),
+  },
+  { description: 'How the last run or round under a recorded grant ended. The hash does not cover it' },
+)
 const Assigned = (description: string) =>
   Type.Optional(Type.Union([Type.String(), Type.Integer(), Type.Null()], { description }))
 const Change = Type.Object(
@@ -252,6 +273,7 @@ export const HistoryEvent = Type.Object({
   vacant: Type.Boolean({ description: 'True if the lease is neither held nor offered after this change' }),
   change: Type.Optional(Type.Unsafe<QuotaChange>(Change)),
   settings: Type.Optional(Settings),
+  outcome: Type.Optional(Type.Unsafe<RunOutcome>(Outcome)),
   previousHash: Type.String({ description: 'Hash of the previous event' }),
   hash: Type.String({ description: "Hex SHA-256 over previousHash and the event's canonical bytes" }),
 })
@@ -409,6 +431,7 @@ export const Problem = Type.Object(
     remainingMs: Only('LEASE_HELD', Ms(''), 'time until the lease may be free'),
     meta: Only('LEASE_HELD', view.meta, "the holder's meta"),
     replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),
+    job: Only('LEASE_HELD', Type.Object(responseProperties(JOB_HELD.fields)), 'for record "job", how the job has gone'),
     token: Only('LEASE_LOST', Token, 'the fencing token'),
     reason: Type.Optional(
       Enum(

@@ -1,25 +1,44 @@
 /** Handles Acquire: grants a lease that has room, and otherwise queues the request or replies with a holder. */
-import { type Acquire, OP, QUEUED, type Reply, WAITING } from '@leasehold/protocol'
+import { type Acquire, ERRORS, GRANTED, HELD, OK, OP, QUEUED, type Reply, WAITING } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord, wasEvicted } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
 import { expireIfDue, timeOut } from '../leases/succession.js'
 import { NO_DEADLINE, slotsWanted, type Waiter } from '../leases/waiter.js'
-import { granted, heldBy, lost, offered, queued, rejected, staleReply } from '../replies.js'
+import { recordedOf, startRun } from '../outcomes/runs.js'
+import { jobHeldOf } from '../outcomes/windows.js'
+import { granted, heldBy, lost, offered, ok, queued, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
+import { attempt } from './attempt.js'
 import { once } from './once.js'
 import { findGrant, lossReason } from './tokens.js'
 
 export function acquire(state: State, c: Acquire): Reply {
   expireIfDue(state, c.name)
+  const reply = executeOnce(state, c)
+  return c.record === undefined ? reply : withRecord(state, c, reply)
+}
+
+function executeOnce(state: State, c: Acquire): Reply {
   if (c.request === null) return execute(state, c, null)
   const parameters = [OP.acquire, c.name, c.holder, c.ttlMs, c.priority, c.lockDelayMs, c.meta]
   // Omitting the default keeps the digests that earlier releases stored valid.
   if (slotsWanted(c) > 1) parameters.push(slotsWanted(c))
+  if (c.attempts !== undefined) parameters.push(c.attempts, c.atLeastMs ?? 0, c.window ?? 0)
   const reply = once(state, c, digestOf(parameters), replay, execute)
   // A retry that resumes its place may have a renewed JWT, with other groups.
   if (reply.code === QUEUED) state.waiters.setGroups(state.waiters.get(WAITING.decode(reply.fields).waiter)!, c.groups)
   return reply
+}
+
+/** Starts the record of a grant, and adds its current state to the reply. A replayed reply gets that too. */
+function withRecord(state: State, c: Acquire, reply: Reply): Reply {
+  if (reply.code === ERRORS.LEASE_HELD.wire && c.record === 'job')
+    return { code: reply.code, fields: HELD.encode({ ...HELD.decode(reply.fields), job: jobHeldOf(state, c) }) }
+  if (reply.code !== OK) return reply
+  const grant = GRANTED.decode(reply.fields)
+  const record = startRun(state, state.leases.byToken(grant.token)!, c)
+  return record === null ? reply : ok(GRANTED, { ...grant, recorded: recordedOf(state, record) })
 }
 
 /** Whether the request may join the current holders: the lease has room, and it would be the head of the queue. */
@@ -30,6 +49,7 @@ function mayJoin(state: State, c: Acquire): boolean {
 }
 
 function execute(state: State, c: Acquire, record: RequestRecord | null): Reply {
+  if (c.attempts !== undefined) return attempt(state, c, record)
   const { nowMs } = state.time
   const lease = state.leases.firstToExpire(c.name)
   if (lease === undefined || mayJoin(state, c)) {

@@ -15,6 +15,7 @@ import {
   transferTo,
 } from '../leases/succession.js'
 import { slotsWanted } from '../leases/waiter.js'
+import { applyReport, recordedOf, startRun } from '../outcomes/runs.js'
 import { granted, handedOver, lost, rejected } from '../replies.js'
 import type { State } from '../state.js'
 
@@ -28,11 +29,14 @@ export function renew(state: State, command: Renew): Reply {
     state.events.emit('granted', lease, null, 'claim', command.principal, false)
     state.leases.claim(lease, endMs)
   } else state.leases.renew(lease, endMs)
-  return granted(lease, nowMs, false)
+  const record = command.record === undefined ? null : startRun(state, lease, command)
+  if (command.runs !== undefined) applyReport(state, command.name, command.token, command)
+  return granted(lease, nowMs, false, record === null ? undefined : recordedOf(state, record))
 }
 
 export function release(state: State, command: Release): Reply {
   const lease = findGrant(state, command.name, command.token)
+  if (command.runs !== undefined) applyReport(state, command.name, command.token, command)
   if (lease !== undefined) {
     const { principal, keepMs = 0 } = command
     if (keepMs > 0) releaseAndKeep(state, lease, keepMs, principal)

@@ -4,6 +4,7 @@
  */
 import { type EventCause, type EventType, fencingToken, type LossReason, PRESENCE_FORMAT } from '@leasehold/protocol'
 import { OUTCOME } from '../idempotency/record.js'
+import { endRun, noteKept, type RunEnd } from '../outcomes/runs.js'
 import { heldBy, offered, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { isKept, LEASE_STATE, type Lease, slotOf, slotsOf } from './lease.js'
@@ -59,16 +60,26 @@ export function revokeGrant(state: State, lease: Lease, principal: string, atMs:
  * from `lostMs`, when the holder lost the grant, not from the sweep. A release has no such time and no delay.
  */
 export function endGrant(state: State, lease: Lease, how: GrantEnd, lostMs?: number): void {
+  const run = endRun(state, lease, how.cause)
+  if (run !== null && run.keptUntilMs !== null) {
+    keep(state, lease, how, run, run.keptUntilMs)
+    return
+  }
   addTombstone(state, lease, how.reason, null)
   const last = state.leases.isLastGrant(lease)
   if (lostMs !== undefined && isDelayed(state, lease, lostMs)) {
-    state.events.emit(how.type, lease, how.reason, how.cause, how.principal, last)
+    emitEnd(state, lease, how, run, last)
     state.leases.delay(lease, lostMs + lease.lockDelayMs)
     return
   }
   const waiter = dequeue(state, lease)
-  state.events.emit(how.type, lease, how.reason, how.cause, how.principal, last && waiter === null)
+  emitEnd(state, lease, how, run, last && waiter === null)
   offerOrFree(state, lease, waiter, 'queue')
+}
+
+function emitEnd(state: State, lease: Lease, how: GrantEnd, run: RunEnd | null, vacant: boolean): void {
+  state.events.emit(how.type, lease, how.reason, how.cause, how.principal, vacant)
+  if (run !== null) state.events.addOutcome(run.outcome)
 }
 
 /** Whether a grant lost at `lostMs` is in its lock-delay. An offer has none: no client can be working under it. */
@@ -88,24 +99,36 @@ export function mayReplace(state: State, lease: Lease, waiter: Waiter): boolean 
 export function transferTo(state: State, lease: Lease, waiter: Waiter, principal: string): void {
   addTombstone(state, lease, 'transferred', waiter.holder)
   state.waiters.remove(waiter)
-  state.events.emit('transferred', lease, 'transferred', 'transfer', principal, false)
+  const how = { type: 'transferred', reason: 'transferred', cause: 'transfer', principal } as const
+  emitEnd(state, lease, how, endRun(state, lease, how.cause), false)
   offerOrFree(state, lease, waiter, 'transfer', slotOf(lease))
 }
 
-/**
- * Replaces a grant with one that no client has, and that expires after `keepMs` or when the first would have. It
- * cannot be renewed. Unlike a lock-delay, it can be revoked.
- */
-export function releaseAndKeep(state: State, lease: Lease, keepMs: number, releasedBy: string): void {
-  const { name, holder, principal, meta } = lease
+/** Releases a grant, and keeps the lease held for `keepMs` or until the grant would have expired. */
+export function releaseAndKeep(state: State, lease: Lease, keepMs: number, principal: string): void {
+  const run = endRun(state, lease, 'release')
+  const endMs = run?.keptUntilMs ?? Math.min(lease.endMs, state.time.nowMs + keepMs)
+  keep(state, lease, { type: 'released', reason: 'released', cause: 'release', principal }, run, endMs)
+}
+
+/** Replaces a grant with one that no client has. That cannot be renewed. Unlike a lock-delay, it can be revoked. */
+function keep(state: State, lease: Lease, how: GrantEnd, run: RunEnd | null, endMs: number): void {
+  const { name, token, holder, principal, meta } = lease
   const grant = { holder, principal, meta, ttlMs: 0, lockDelayMs: 0, slots: slotsOf(lease) }
   const slot = slotOf(lease)
-  const endMs = Math.min(lease.endMs, state.time.nowMs + keepMs)
-  addTombstone(state, lease, 'released', null)
-  state.events.emit('released', lease, 'released', 'release', releasedBy, false)
+  addTombstone(state, lease, how.reason, null)
+  emitEnd(state, lease, how, run, false)
   state.leases.remove(lease)
   const kept = state.leases.add(name, LEASE_STATE.held, state.nextToken(), endMs, grant, slot)
-  state.events.emit('granted', kept, null, 'release', releasedBy, false)
+  state.events.emit('granted', kept, null, 'release', how.principal, false)
+  noteKept(state, token, kept.token)
+}
+
+/** Ends a window's kept grant without an offer to the queue. The caller must grant the next attempt at once. */
+export function removeKept(state: State, kept: Lease): void {
+  addTombstone(state, kept, 'expired', null)
+  state.events.emit('expired', kept, 'expired', 'release', kept.principal, false)
+  state.leases.remove(kept)
 }
 
 /**

@@ -29,6 +29,13 @@ export class FieldReader {
     return value
   }
 
+  /** Reads a value that is stored as its position in `values`. */
+  oneOf<T>(values: readonly T[]): T {
+    const value = values[this.int()]
+    if (value === undefined) throw this.#shapeError(`below ${values.length}`)
+    return value
+  }
+
   text(): string {
     const value = this.#fields[this.#at++]
     if (typeof value !== 'string') throw this.#shapeError('a string')

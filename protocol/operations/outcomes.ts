@@ -1,0 +1,150 @@
+/** Outcome records: the fields with which lease operations start and update them, and the operations of their own. */
+import { nested, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
+import { OUTCOME_FORMAT } from '../formats.js'
+import { LIMITS } from '../limits.js'
+import { invalidArgument } from '../protocol-error.js'
+import { checkString } from '../validate/checks.js'
+import { EMPTY } from './common.js'
+import { choice, type Field, flag, integer, NAME, natural, nullable, TOKEN, tagged, text } from './fields.js'
+import { command, query, type ValuesOf } from './operation.js'
+
+export const RECORD_KINDS = ['job', 'leader', 'partition', 'workers'] as const
+/** What runs under a lease. The `workers` of a partition group share one record, of their crashes and failures. */
+export type RecordKind = (typeof RECORD_KINDS)[number]
+
+const KIND = choice(RECORD_KINDS, 'Record the outcomes of this grant. To record an offer, send it with the claim too')
+const EXPECT_EVERY = integer(
+  LIMITS.expectEveryMsMin,
+  LIMITS.expectEveryMsMax,
+  'With record "job": it is overdue when no success is this recent',
+)
+const boundedText = (what: string, bytesMax: number) =>
+  text(`${what}, at most ${bytesMax} bytes`, (value, name) => checkString(value, name, bytesMax))
+const ERROR = boundedText("The error's class and code", LIMITS.errorBytesMax)
+const MESSAGE = boundedText("The error's message", LIMITS.errorMessageBytesMax)
+const SLOT = integer(0, LIMITS.slotsMax - 1, 'The slot of the lease')
+
+const droppable = <F extends Field>(field: F, tag: number) =>
+  tagged(field, { tag, format: OUTCOME_FORMAT, droppable: true })
+
+/** The fields that start a record, with tags from `tag`. */
+export const startFields = (tag: number) => ({
+  record: droppable(KIND, tag),
+  expectEveryMs: droppable(EXPECT_EVERY, tag + 1),
+})
+
+/** The fields of an acquire that may repeat a job, with tags from `tag`. */
+export const attemptFields = (tag: number) => ({
+  attempts: tagged(integer(1, LIMITS.attemptsMax, 'With record "job": the most runs in one window'), {
+    tag,
+    format: OUTCOME_FORMAT,
+  }),
+  atLeastMs: tagged(integer(0, LIMITS.ttlMsMax, 'With attempts: how long the window lasts from its first run'), {
+    tag: tag + 1,
+    format: OUTCOME_FORMAT,
+  }),
+  window: tagged(integer(1, LIMITS.tokenMax, 'With attempts: run only in this window, and never open another'), {
+    tag: tag + 2,
+    format: OUTCOME_FORMAT,
+  }),
+})
+
+/** The fields that report outcomes, with tags from `tag`. The counts are totals, so a repeated report changes nothing. */
+export const reportFields = (tag: number) => ({
+  runs: droppable(integer(1, Number.MAX_SAFE_INTEGER, 'How many runs or rounds have ended under this grant'), tag),
+  failures: droppable(natural('With runs: how many of the latest ones failed in a row'), tag + 1),
+  error: droppable(ERROR, tag + 2),
+  message: droppable(MESSAGE, tag + 3),
+})
+
+export type RecordStart = ValuesOf<ReturnType<typeof startFields>>
+export type AttemptOptions = ValuesOf<ReturnType<typeof attemptFields>>
+export type Report = ValuesOf<ReturnType<typeof reportFields>>
+
+export function checkStart({ record, expectEveryMs }: RecordStart): void {
+  if (expectEveryMs !== undefined && record !== 'job') throw invalidArgument('expectEveryMs needs record "job"')
+}
+
+export function checkReport({ runs, failures = 0, error, message }: Report): void {
+  if (failures > (runs ?? 0)) throw invalidArgument(`failures must be at most runs, not ${failures}`)
+  if (failures === 0 && (error ?? message) !== undefined) throw invalidArgument('error and message need failures')
+}
+
+const FAILURES = natural('How many of the latest runs or rounds failed in a row, under any holder')
+const WINDOW = natural('Identifies the window of a job with attempts; otherwise 0')
+
+/** The state of a grant's record. A reply has it only if the request asked for a record, and the cluster keeps one. */
+export const RECORDED = reply({
+  failures: FAILURES,
+  backoffMs: natural('How long to wait, while holding the partition, before running it'),
+  window: WINDOW,
+  attempt: natural('The number of this run in its window, from 1; otherwise 0'),
+})
+
+/** Why a job's caller did not get the lease. */
+export const JOB_HELD = reply({
+  state: oneOf(
+    ['running', 'retrying', 'succeeded', 'failed'],
+    'Of the window, or else of the last run. retrying: a run failed, and attempts are left',
+  ),
+  window: WINDOW,
+  retryInMs: natural('If retrying, the time until this holder may run the job'),
+  holder: nullable(NAME),
+  error: nullable(ERROR),
+  message: nullable(MESSAGE),
+})
+
+export const RECORDED_FIELD = optional(nested(RECORDED))
+export const JOB_HELD_FIELD = optional(nested(JOB_HELD))
+
+export type Recorded = ReplyOf<typeof RECORDED>
+export type JobHeld = ReplyOf<typeof JOB_HELD>
+
+export const OUTCOME_OPS = {
+  /** What a worker of a partition group needs from a record. A slot without one has all zeros. */
+  backoff: query({
+    number: 53,
+    fields: { name: NAME, slot: SLOT },
+    reply: reply({
+      backoffMs: natural('How long the partition must not run; for NAME/workers, how long a new worker waits to join'),
+      failedToken: natural('If the latest round failed, the fencing token under which it ran; otherwise 0'),
+    }),
+    workClass: 'read',
+    permissions: ['lease:read', 'lease:hold'],
+    servedBy: 'barrier',
+    paged: false,
+  }),
+  /** Reports a call that still runs although its partition's grant has ended. */
+  hang: command({
+    number: 54,
+    format: OUTCOME_FORMAT,
+    fields: {
+      name: NAME,
+      slot: SLOT,
+      token: TOKEN,
+      ttlMs: integer(
+        0,
+        LIMITS.ttlMsMax,
+        'The call counts for this long, unless it is reported again; 0 if it returned',
+      ),
+    },
+    reply: EMPTY,
+    workClass: 'release',
+    permissions: ['lease:hold'],
+    requestToken: null,
+    growth: null,
+    sessions: true,
+  }),
+  /** Deletes the records of a job, a leader or a group. Its lease is not affected. */
+  jobDelete: command({
+    number: 55,
+    format: OUTCOME_FORMAT,
+    fields: { name: NAME },
+    reply: reply({ deleted: flag('False if the name had no record') }),
+    workClass: 'acquire',
+    permissions: ['lease:operate'],
+    requestToken: null,
+    growth: null,
+    sessions: false,
+  }),
+}

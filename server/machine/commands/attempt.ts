@@ -1,0 +1,41 @@
+/** Handles an Acquire with `attempts`: it opens a window, starts the next attempt in one, or finds the lease held. */
+import type { Acquire, Reply } from '@leasehold/protocol'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { LEASE_STATE } from '../leases/lease.js'
+import { removeKept } from '../leases/succession.js'
+import type { OutcomeRecord } from '../outcomes/record.js'
+import { startRun } from '../outcomes/runs.js'
+import { newWindow, retryInMs } from '../outcomes/windows.js'
+import { granted, heldBy, rejected } from '../replies.js'
+import type { State } from '../state.js'
+
+export function attempt(state: State, c: Acquire, request: RequestRecord | null): Reply {
+  const { outcomes, leases, limits, time } = state
+  const current = leases.firstToExpire(c.name)
+  const opensWindow = current === undefined && c.window === undefined
+  const record = opensWindow ? outcomes.open(c.name, 0, 'job', state.wallMs) : outcomes.get(c.name, 0)
+  if (record === null) {
+    const why = `all ${limits.outcomeRecordsMax} outcome records are in use; delete those of jobs that no longer run`
+    return rejected('LIMIT_REACHED', `cannot run ${c.name} with attempts: ${why}`)
+  }
+  if (record === undefined || !(opensWindow || mayRetry(state, c, record))) {
+    const { holder = c.holder, endMs = 0, meta = null } = current ?? {}
+    if (request !== null) state.records.settle(request, OUTCOME.held, endMs, holder, meta)
+    return heldBy(holder, endMs, meta, time.nowMs, false)
+  }
+  if (current !== undefined) removeKept(state, current)
+  const lease = leases.add(c.name, LEASE_STATE.held, state.nextToken(), time.nowMs + c.ttlMs, c)
+  const window = opensWindow ? newWindow(state, lease.token, c) : record.window!
+  startRun(state, lease, c)
+  outcomes.update(record, () => (record.window = { ...window, state: 'running', attempts: window.attempts + 1 }))
+  state.events.emit('granted', lease, null, 'acquire', c.principal, false)
+  if (request !== null) state.records.settle(request, OUTCOME.granted, lease.token)
+  return granted(lease, time.nowMs, false)
+}
+
+/** A caller that names its window may also retry after the kept grant has expired, unless someone else has the lease. */
+function mayRetry(state: State, { name, holder, window: named }: Acquire, record: OutcomeRecord): boolean {
+  const { window, keptToken } = record
+  if (window?.state !== 'retrying' || (named !== undefined && named !== window.id)) return false
+  return (state.leases.firstToExpire(name)?.token ?? 0) === keptToken && retryInMs(state, record, holder) === 0
+}

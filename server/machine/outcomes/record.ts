@@ -1,0 +1,178 @@
+/**
+ * The row of one outcome record: how the work under one slot of a lease has gone. The key is as for leases. Fields that
+ * end in `AtMs` are Unix time by the leader's clock, or 0 for never; other times are cluster time.
+ */
+import { RECORD_KINDS, type RecordKind } from '@leasehold/protocol'
+import type { Row } from '../tables/dirty-rows.js'
+import type { FieldReader } from '../tables/field-reader.js'
+import type { Codec } from '../tables/table.js'
+
+export interface Failure {
+  readonly error: string
+  readonly message: string | null
+  readonly holder: string
+  readonly token: number
+  readonly atMs: number
+}
+
+/** These are stored by their position. Only append. */
+const WINDOW_STATES = ['running', 'retrying', 'succeeded', 'failed'] as const
+
+/** The attempts of a job for one scheduled time. */
+export interface Window {
+  /** The fencing token of its first run. */
+  readonly id: number
+  readonly endMs: number
+  readonly attemptsMax: number
+  attempts: number
+  state: (typeof WINDOW_STATES)[number]
+  /** The latest holders whose attempts failed. */
+  failedHolders: readonly string[]
+}
+
+/** A call that still runs although its grant has ended. */
+export interface Hang {
+  readonly token: number
+  readonly sinceMs: number
+  endMs: number
+}
+
+export interface OutcomeRecord extends Row {
+  readonly name: string
+  readonly slot: number
+  kind: RecordKind
+  slots: number
+  /** The latest grant. For `workers`, `token` is the last one that had been issued at the latest failure. */
+  holder: string
+  token: number
+  running: boolean
+  /** The `runs` of that grant's latest report. */
+  runs: number
+  /** The grant that keeps the lease held after the run, or 0. */
+  keptToken: number
+  startedAtMs: number
+  endedAtMs: number
+  succeededAtMs: number
+  succeededToken: number
+  /** Consecutive failures. */
+  failures: number
+  lastFailure: Failure | null
+  /** The end of the backoff after an error. For `workers`, until when `joinDelayMs` applies. */
+  backoffEndMs: number
+  joinDelayMs: number
+  /** 0 unless the job is expected. */
+  expectEveryMs: number
+  createdAtMs: number
+  updatedMs: number
+  window: Window | null
+  hangs: readonly Hang[]
+  /** Not stored: when the record expires, and its place in the heap of those times. */
+  expiryMs: number
+  heapIndex: number
+}
+
+export const recordKey = (name: string, slot: number): string => (slot === 0 ? name : `${name} ${slot}`)
+
+const NO_HANGS: readonly Hang[] = []
+
+export function blankRecord(name: string, slot: number, kind: RecordKind, createdAtMs: number): OutcomeRecord {
+  return {
+    saved: 0,
+    change: -1,
+    name,
+    slot,
+    kind,
+    slots: 1,
+    holder: '',
+    token: 0,
+    running: false,
+    runs: 0,
+    keptToken: 0,
+    startedAtMs: 0,
+    endedAtMs: 0,
+    succeededAtMs: 0,
+    succeededToken: 0,
+    failures: 0,
+    lastFailure: null,
+    backoffEndMs: 0,
+    joinDelayMs: 0,
+    expectEveryMs: 0,
+    createdAtMs,
+    updatedMs: 0,
+    window: null,
+    hangs: NO_HANGS,
+    expiryMs: 0,
+    heapIndex: 0,
+  }
+}
+
+/** The stored order. */
+const NUMBERS = [
+  'slots',
+  'token',
+  'runs',
+  'keptToken',
+  'startedAtMs',
+  'endedAtMs',
+  'succeededAtMs',
+  'succeededToken',
+  'failures',
+  'backoffEndMs',
+  'joinDelayMs',
+  'expectEveryMs',
+  'createdAtMs',
+  'updatedMs',
+] as const
+
+/** The optional parts follow the required fields, each after its name. */
+export const outcomeCodec: Codec<OutcomeRecord> = {
+  name: 'outcomes',
+  keyOf: ({ name, slot }) => recordKey(name, slot),
+  encode: (record) => {
+    const { kind, holder, running, lastFailure: failure, window, hangs } = record
+    const fields: unknown[] = [
+      RECORD_KINDS.indexOf(kind),
+      holder,
+      Number(running),
+      ...NUMBERS.map((one) => record[one]),
+    ]
+    if (failure !== null)
+      fields.push('failure', failure.error, failure.message, failure.holder, failure.token, failure.atMs)
+    if (window !== null) {
+      const { id, endMs, attemptsMax, attempts, state, failedHolders } = window
+      fields.push('window', id, endMs, attemptsMax, attempts, WINDOW_STATES.indexOf(state))
+      fields.push(failedHolders.length, ...failedHolders)
+    }
+    for (const { token, sinceMs, endMs } of hangs) fields.push('hang', token, sinceMs, endMs)
+    return fields
+  },
+  decode: (key, fields) => {
+    const [name = '', slot = 0] = key.split(' ')
+    const record = blankRecord(name, Number(slot), fields.oneOf(RECORD_KINDS), 0)
+    record.holder = fields.text()
+    record.running = fields.int() === 1
+    for (const one of NUMBERS) record[one] = fields.int()
+    if (fields.skip('failure')) record.lastFailure = decodeFailure(fields)
+    if (fields.skip('window')) record.window = decodeWindow(fields)
+    while (fields.skip('hang'))
+      record.hangs = [...record.hangs, { token: fields.int(), sinceMs: fields.int(), endMs: fields.int() }]
+    return record
+  },
+}
+
+const decodeFailure = (fields: FieldReader): Failure => ({
+  error: fields.text(),
+  message: fields.textOrNull(),
+  holder: fields.text(),
+  token: fields.int(),
+  atMs: fields.int(),
+})
+
+const decodeWindow = (fields: FieldReader): Window => ({
+  id: fields.int(),
+  endMs: fields.int(),
+  attemptsMax: fields.int(),
+  attempts: fields.int(),
+  state: fields.oneOf(WINDOW_STATES),
+  failedHolders: Array.from({ length: fields.int() }, () => fields.text()),
+})

@@ -1,0 +1,164 @@
+/**
+ * What starts, reports and ends do to an outcome record.
+ *
+ * Invariants: a run or round is counted once, however often it is reported. The only failure that the cluster infers is
+ * the expiry of a running grant. A record never decides who holds a lease, except through a window (windows.ts).
+ */
+import {
+  type EventCause,
+  errorBackoffMs,
+  hangBackoffMs,
+  LIMITS,
+  type Recorded,
+  type RecordStart,
+  type Report,
+  type RunOutcome,
+} from '@leasehold/protocol'
+import { type Lease, slotOf, slotsOf } from '../leases/lease.js'
+import type { State } from '../state.js'
+import type { Hang, OutcomeRecord } from './record.js'
+import { endAttempt, keptUntilMs } from './windows.js'
+import { noteCrash, noteWorkerFailure } from './workers.js'
+
+/** The errors that the cluster records by itself. */
+export const CLUSTER_ERRORS = { expired: 'expired', hang: 'hang', unknown: 'failed' } as const
+
+/** More calls than this would not lengthen the backoff. */
+const HANGS_MAX = 8
+
+/** Starts the record of a grant, unless that has happened. Returns null if the table is full. */
+export function startRun(state: State, lease: Lease, start: RecordStart): OutcomeRecord | null {
+  const { outcomes, wallMs } = state
+  const kind = start.record!
+  const record = outcomes.open(lease.name, kind === 'workers' ? 0 : slotOf(lease), kind, wallMs)
+  if (record === null || (record.token === lease.token && record.kind === kind)) return record
+  outcomes.update(record, () => {
+    if (record.kind !== kind) Object.assign(record, { kind, failures: 0, backoffEndMs: 0, expectEveryMs: 0 })
+    record.window = null
+    record.keptToken = 0
+    record.running = kind !== 'workers'
+    if (!record.running) return
+    record.slots = slotsOf(lease)
+    record.holder = lease.holder
+    record.token = lease.token
+    record.runs = 0
+    record.startedAtMs = wallMs
+    record.expectEveryMs = start.expectEveryMs ?? record.expectEveryMs
+  })
+  return record
+}
+
+/** Applies a report. It may follow the grant's end, as when work releases its own lease, but not its expiry. */
+export function applyReport(state: State, name: string, token: number, report: Report): void {
+  const { runs = 0, failures = 0, error = CLUSTER_ERRORS.unknown, message = null } = report
+  const record = state.outcomes.byToken(token)
+  if (record === undefined) noteWorkerFailure(state, name, token, { failures, error, message })
+  if (record?.name !== name || record.token !== token || runs <= record.runs) return
+  state.outcomes.update(record, () => {
+    const added = runs - record.runs
+    record.runs = runs
+    if (failures < added) succeed(state, record)
+    if (failures === 0) return
+    fail(state, record, Math.min(failures, added), error, message)
+    if (record.kind === 'partition') record.backoffEndMs = state.time.nowMs + errorBackoffMs(record.failures)
+  })
+}
+
+function succeed(state: State, record: OutcomeRecord): void {
+  record.succeededAtMs = state.wallMs
+  record.succeededToken = record.token
+  record.failures = 0
+  record.backoffEndMs = 0
+  // The partition works, so what still hangs is the fault of a worker or a connection.
+  record.hangs = []
+  if (record.window !== null) record.window.state = 'succeeded'
+}
+
+function fail(state: State, record: OutcomeRecord, count: number, error: string, message: string | null): void {
+  record.failures = Math.min(record.failures + count, Number.MAX_SAFE_INTEGER)
+  record.lastFailure = { error, message, holder: record.holder, token: record.token, atMs: state.wallMs }
+}
+
+export interface RunEnd {
+  /** For the history. Undefined if the grant has none. */
+  readonly outcome: RunOutcome | undefined
+  /** The lease must stay held until then, because a window is open. Otherwise null. */
+  readonly keptUntilMs: number | null
+}
+
+/** Call for every grant that ends. Returns null unless it was a recorded run. */
+export function endRun(state: State, lease: Lease, cause: EventCause): RunEnd | null {
+  const { token } = lease
+  const record = state.outcomes.byToken(token)
+  if (record === undefined) {
+    if (cause === 'ttl' && lease.share !== undefined) noteCrash(state, lease, CLUSTER_ERRORS.expired)
+    return null
+  }
+  const wasKept = token === record.keptToken
+  state.outcomes.update(record, () => {
+    if (wasKept) record.keptToken = 0
+    else {
+      record.running = false
+      record.endedAtMs = state.wallMs
+      if (cause === 'ttl') expireRun(state, record)
+    }
+    if (record.window !== null) endAttempt(state, record, cause)
+  })
+  if (wasKept) return null
+  const isOpen = record.window !== null && cause !== 'revoke' && cause !== 'transfer'
+  return { outcome: outcomeOf(record), keptUntilMs: isOpen ? keptUntilMs(state, record) : null }
+}
+
+/** A job whose renewal has reported its outcome has not failed by expiring. */
+function expireRun(state: State, record: OutcomeRecord): void {
+  const hangs = record.hangs.some(({ token }) => token === record.token)
+  if (record.kind !== 'job' || record.runs === 0)
+    fail(state, record, 1, hangs ? CLUSTER_ERRORS.hang : CLUSTER_ERRORS.expired, null)
+  record.runs = Number.MAX_SAFE_INTEGER
+}
+
+function outcomeOf({ runs, failures, lastFailure }: OutcomeRecord): RunOutcome | undefined {
+  if (runs === 0) return undefined
+  return failures === 0 ? { result: 'succeeded' } : { result: 'failed', error: lastFailure!.error }
+}
+
+/** Links the grant that keeps a lease held to the record of the run that it follows. */
+export function noteKept(state: State, runToken: number, keptToken: number): void {
+  const record = state.outcomes.byToken(runToken)
+  if (record?.token === runToken) state.outcomes.update(record, () => (record.keptToken = keptToken))
+}
+
+/** Adds, extends or with a `ttlMs` of 0 removes a hanging call. One from before the partition's last success is ignored. */
+export function reportHang(state: State, record: OutcomeRecord, token: number, ttlMs: number): void {
+  if (token < record.succeededToken || token > record.token) return
+  const { nowMs } = state.time
+  const hangs = hangsOf(state, record)
+  const sinceMs = hangs.find((hang) => hang.token === token)?.sinceMs ?? nowMs
+  const others = hangs.filter((hang) => hang.token !== token)
+  state.outcomes.update(record, () => {
+    record.hangs = ttlMs === 0 ? others : [...others, { token, sinceMs, endMs: nowMs + ttlMs }].slice(-HANGS_MAX)
+    const failure = record.lastFailure
+    if (failure?.token === token && failure.error === CLUSTER_ERRORS.expired)
+      record.lastFailure = { ...failure, error: CLUSTER_ERRORS.hang }
+  })
+}
+
+/** The hanging calls whose workers still report them. */
+export const hangsOf = (state: State, { hangs }: OutcomeRecord): Hang[] =>
+  hangs.filter(({ endMs }) => !state.time.hasExpired(endMs))
+
+/** How long a partition must not run, or a new worker must wait before it joins. */
+export function backoffMsOf(state: State, record: OutcomeRecord): number {
+  const { nowMs } = state.time
+  if (record.kind === 'workers') return nowMs < record.backoffEndMs ? record.joinDelayMs : 0
+  if (record.kind !== 'partition') return 0
+  const hangs = hangsOf(state, record)
+  const hangEndMs = Math.max(0, ...hangs.map(({ sinceMs }) => sinceMs + hangBackoffMs(hangs.length)))
+  return Math.min(LIMITS.ttlMsMax, Math.max(nowMs, record.backoffEndMs, hangEndMs) - nowMs)
+}
+
+/** The `recorded` field of a grant's reply. */
+export function recordedOf(state: State, record: OutcomeRecord): Recorded {
+  const { failures, window } = record
+  return { failures, backoffMs: backoffMsOf(state, record), window: window?.id ?? 0, attempt: window?.attempts ?? 0 }
+}

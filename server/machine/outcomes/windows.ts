@@ -1,0 +1,88 @@
+/**
+ * The windows of jobs with `attempts`. Between and after its runs, a kept grant holds the lease, so every other acquire
+ * finds it held, and a revoke ends the window.
+ *
+ * | state     | on                                            | becomes                                   |
+ * |-----------|-----------------------------------------------|-------------------------------------------|
+ * | running   | a reported success                            | succeeded                                 |
+ * | running   | a reported failure, an expiry, a bare release | retrying, or failed after the last attempt |
+ * | retrying  | an acquire after the backoff                  | running                                   |
+ * | either    | a revoke or a transfer                        | failed                                    |
+ *
+ * Invariants: no run starts in a window that has succeeded or failed. An acquire that names a window never opens one.
+ */
+import type { AttemptOptions, EventCause, JobHeld } from '@leasehold/protocol'
+import type { State } from '../state.js'
+import type { OutcomeRecord, Window } from './record.js'
+
+const RETRY_MS = { first: 1_000, max: 30_000 }
+/** A holder whose attempt failed waits this much longer. Waiting clients ask at least twice in that time. */
+const OTHERS_FIRST_MS = 5_000
+/** A window that has attempts left stays open this long for its callers, even after `atLeastMs`. */
+const CALLERS_MS = 10_000
+const FAILED_HOLDERS_MAX = 4
+
+export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }: AttemptOptions): Window => ({
+  id,
+  endMs: state.time.nowMs + atLeastMs,
+  attemptsMax: attempts!,
+  attempts: 0,
+  state: 'retrying',
+  failedHolders: [],
+})
+
+/** Call when the window's run or kept grant ends. */
+export function endAttempt(state: State, record: OutcomeRecord, cause: EventCause): void {
+  const window = record.window!
+  const { holder, token, lastFailure } = record
+  const isStopped = cause === 'revoke' || cause === 'transfer'
+  if (window.state !== 'running' && !(window.state === 'retrying' && isStopped)) return
+  // The caller abandoned its acquire, so the job did not start.
+  if (cause === 'gave-up') window.attempts--
+  else
+    window.failedHolders = [...window.failedHolders.filter((one) => one !== holder), holder].slice(-FAILED_HOLDERS_MAX)
+  window.state = isStopped || window.attempts >= window.attemptsMax ? 'failed' : 'retrying'
+  const backoffMs = Math.min(RETRY_MS.max, RETRY_MS.first * 2 ** Math.min(window.attempts - 1, 16))
+  record.backoffEndMs = state.time.nowMs + backoffMs
+  if (cause === 'gave-up' || lastFailure?.token === token) return
+  record.failures++
+  const error = cause === 'revoke' ? 'revoked' : 'released'
+  record.lastFailure = { error, message: null, holder, token, atMs: state.wallMs }
+}
+
+/** Until when the lease stays held after a run, or null if the window is over. */
+export function keptUntilMs(state: State, { window, backoffEndMs }: OutcomeRecord): number | null {
+  const endMs = Math.max(window!.endMs, window!.state === 'retrying' ? backoffEndMs + OTHERS_FIRST_MS + CALLERS_MS : 0)
+  return endMs > state.time.nowMs ? endMs : null
+}
+
+/** The time until this holder may start the next attempt. */
+export function retryInMs(state: State, { window, backoffEndMs }: OutcomeRecord, holder: string): number {
+  return Math.max(0, backoffEndMs + (window!.failedHolders.includes(holder) ? OTHERS_FIRST_MS : 0) - state.time.nowMs)
+}
+
+/** Whether the job's lease is held by its recorded run, or kept after it. */
+export const holdsLease = ({ running, keptToken }: OutcomeRecord): boolean => running || keptToken > 0
+
+type Caller = AttemptOptions & { readonly name: string; readonly holder: string }
+
+/** What a caller that did not get the lease learns about the job. Undefined if the holder records nothing. */
+export function jobHeldOf(state: State, { name, holder, window: named }: Caller): JobHeld | undefined {
+  const record = state.outcomes.get(name, 0)
+  const window = record?.window ?? null
+  if (named !== undefined && named !== window?.id) {
+    // A later window has replaced it, or the record was deleted. Any success since it opened did the job.
+    return describe((record?.succeededToken ?? 0) >= named ? 'succeeded' : 'failed', named, record)
+  }
+  if (record?.kind !== 'job' || (named === undefined && !holdsLease(record))) return undefined
+  if (window === null)
+    return describe(record.running ? 'running' : record.failures > 0 ? 'failed' : 'succeeded', 0, record)
+  const held = describe(window.state, window.id, record)
+  return window.state === 'retrying' ? { ...held, retryInMs: retryInMs(state, record, holder) } : held
+}
+
+function describe(state: JobHeld['state'], window: number, record: OutcomeRecord | undefined): JobHeld {
+  const failure = state === 'retrying' || state === 'failed' ? record?.lastFailure : null
+  const { holder = null, error = null, message = null } = failure ?? {}
+  return { state, window, retryInMs: 0, holder, error, message }
+}
