@@ -139,6 +139,31 @@ export class NeverAdmittedError extends LeaseholdError {
   }
 }
 
+/** How a run of a job failed, as the cluster recorded it. */
+export interface JobFailure {
+  /** The holder that ran it. */
+  readonly holder: string
+  /** The class and code of its error, or `expired` if its holder died, `timeout`, `revoked` or `released`. */
+  readonly error: string
+  /** The error's message, if that holder's client has `recordErrorMessages`. */
+  readonly message?: string
+}
+
+/** `JOB_FAILED`: no attempt of the job's window succeeded. `cause` is what this caller's own attempt threw, if it made one. */
+export class JobFailedError extends LeaseholdError {
+  override readonly name = 'JobFailedError'
+  /** The last failure. Null if the job's record was deleted. */
+  readonly failure: JobFailure | null
+
+  constructor(jobName: string, failure: JobFailure | null, cause?: unknown) {
+    const message = failure?.message === undefined ? '' : `: ${failure.message}`
+    const why =
+      failure === null ? 'its record was deleted' : `the last failed on ${failure.holder} with ${failure.error}`
+    super('JOB_FAILED', `no attempt of ${jobName} succeeded; ${why}${message}`, { executed: 'yes', cause })
+    this.failure = failure
+  }
+}
+
 type ErrorClass = abstract new (...args: never[]) => Error
 
 /**
@@ -160,6 +185,7 @@ export function brandError(errorClass: ErrorClass, name: string): void {
 brandError(LeaseholdError, 'LeaseholdError')
 brandError(LeaseHeldError, 'LeaseHeldError')
 brandError(LeaseLostError, 'LeaseLostError')
+brandError(JobFailedError, 'JobFailedError')
 brandError(NeverAdmittedError, 'NeverAdmittedError')
 
 /** An argument was rejected before anything was sent. */

@@ -16,6 +16,7 @@ export type {
   QuotaPlan,
   QuotaSpec,
   QuotaUpdate,
+  RunOutcome,
   SettingChange,
   SuspensionReason,
   UsageAmounts,

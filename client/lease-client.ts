@@ -9,6 +9,7 @@ import { acquire, acquireOnce, checkAcquire, nullIfHeld, splitOptions } from './
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
 import { isWaitingForWork } from './lease/grant-state.js'
+import { JobLoop, runAndLog } from './lease/job.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
 import { Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
@@ -165,6 +166,10 @@ export class LeaseClient implements AsyncDisposable {
    * the process dies. The call does not wait for that. To let another caller try, the work calls {@link Lease.release}.
    * From `close({ drain })` on, every call skips the job.
    *
+   * The cluster records each run's outcome, which `leasehold jobs` and the console show. A failed run is repeated only with
+   * `attempts`. Without that, a later caller is skipped, and gets the `failure`.
+   *
+   * @throws {@link JobFailedError} `JOB_FAILED` with `attempts`, if the last attempt failed in another caller.
    * @throws {@link LeaseLostError} `LEASE_LOST` as in {@link LeaseClient.withLease}.
    * @example
    * ```ts
@@ -176,11 +181,13 @@ export class LeaseClient implements AsyncDisposable {
   async runOnce<T>(name: string, options: RunOnceOptions, work: LeaseWork<T>): Promise<RunOnceResult<T>> {
     checkWork(work)
     const { acquireArgs, workOptions, atLeastMs } = checkRunOnce(this.#core, name, options)
-    const lease = this.#core.shutdown.hasBegun ? null : await acquire(this.#core, acquireArgs).catch(nullIfHeld)
-    if (lease === null) return { ran: false, value: undefined }
-    const grant = Lease.grantOf(lease)
-    if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
-    return { ran: true, value: await this.#runAndRelease(lease, [lease], workOptions, work) }
+    const attempt = (lease: Lease): Promise<T> => {
+      const grant = Lease.grantOf(lease)
+      if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
+      const logged: LeaseWork<T> = (held, signal) => runAndLog(this.#core, grant, signal, () => work(held, signal))
+      return this.#runAndRelease(lease, [lease], workOptions, logged, work)
+    }
+    return new JobLoop(this.#core, acquireArgs, attempt).run()
   }
 
   async #runAndRelease<T, Held extends Lease | LeaseGroup>(
@@ -188,6 +195,7 @@ export class LeaseClient implements AsyncDisposable {
     leases: readonly Lease[],
     { signal, renewForMs }: WorkOptions,
     work: LeaseWork<T, Held>,
+    main: object = work,
   ): Promise<T> {
     const core = this.#core
     const grants = leases.map(Lease.grantOf)
@@ -200,7 +208,7 @@ export class LeaseClient implements AsyncDisposable {
     let result: T
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
     try {
-      result = await runWork(core, grants, { signal, renewForMs, main: work }, (signal) => work(held, signal))
+      result = await runWork(core, grants, { signal, renewForMs, main }, (signal) => work(held, signal))
     } catch (error) {
       await thenFree(() => held[Symbol.asyncDispose]())
       throw error
@@ -232,7 +240,8 @@ export class LeaseClient implements AsyncDisposable {
     checkWork(work)
     const { min: _min, onError: _onError, renewFor: _renewFor, ...acquireOptions } = options
     checkAcquire(this.#core, name, acquireOptions)
-    const campaign = (options: AcquireOptions) => acquireOnce(this.#core, checkAcquire(this.#core, name, options))
+    const campaign = (options: AcquireOptions) =>
+      acquireOnce(this.#core, { ...checkAcquire(this.#core, name, options), record: 'leader' })
     await this.#core.shutdown.run(`lead() of ${name}`, new LeaderLoop(this.#core, name, campaign, options, work))
   }
 

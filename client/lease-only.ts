@@ -4,7 +4,14 @@
  */
 export type { CriticalityName, Duration, ErrorCode, LossReason } from '@leasehold/protocol/core'
 export { type Environment, systemEnvironment } from './core/environment.js'
-export { type Executed, LeaseHeldError, LeaseholdError, LeaseLostError } from './errors.js'
+export {
+  type Executed,
+  JobFailedError,
+  type JobFailure,
+  LeaseHeldError,
+  LeaseholdError,
+  LeaseLostError,
+} from './errors.js'
 export type { NameWithSlots } from './lease/acquire-all.js'
 export type { LeadOptions, Work } from './lease/lead.js'
 export { type Lease, type LeaseWork, NotTransferredError } from './lease/lease.js'

@@ -37,6 +37,12 @@ export interface ClientOptions {
    * @defaultValue `name` plus eight random hex digits, which tells apart the processes of one service
    */
   readonly holder?: string | undefined
+  /**
+   * Whether the cluster records the messages of errors that jobs, leaders and partitions throw, besides their class and
+   * code. Everyone who may read the lease sees them, so set it only if they contain no secrets.
+   * @defaultValue `false`
+   */
+  readonly recordErrorMessages?: boolean | undefined
   /** An API key or JWT. A cluster with authentication disabled ignores it. */
   readonly credential?: string | undefined
   /**

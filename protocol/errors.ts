@@ -115,7 +115,7 @@ export const ERRORS = {
   ACCESS_CONFLICT: row(45, 409, false, 'Access conflict', 'Nothing was changed. See the error detail.'),
   WORKER_NOT_FOUND: row(46, 404, false, 'No such worker', 'List the workers with GET /v1/pools/{name}/workers.'),
   STILL_WAITING: row(47, 409, true, 'Still waiting', 'Repeat the request now, with the same Idempotency-Key.'),
-  JOB_NOT_FOUND: row(48, 404, false, 'No such job', 'List jobs, leaders and partition groups with GET /v1/jobs.'),
+  JOB_NOT_FOUND: row(49, 404, false, 'No such job', 'List jobs, leaders and partition groups with GET /v1/jobs.'),
   ABORTED: row(0, 0, false, 'Aborted by the caller', "The call's AbortSignal was aborted."),
   UNREACHABLE: row(
     0,
@@ -138,6 +138,7 @@ export const ERRORS = {
     'No worker of the shard served the call',
     "See the error's failures. Do not fall back to workers outside the shard.",
   ),
+  JOB_FAILED: row(0, 0, false, 'The job failed', "No attempt of its window succeeded. See the error's failure."),
   CLOSED: row(0, 0, false, 'The client is closed', 'Create a new client.'),
 } as const satisfies Record<string, ErrorRow>
 

@@ -26,6 +26,7 @@ export interface Config {
   readonly name: string
   /** If null, the holder name is derived from the client's name and the session id. */
   readonly holder: string | null
+  readonly recordErrorMessages: boolean
   /** Returns the current credential. Called for each new connection. */
   readonly credential: () => string | null
   /** Whether the credential or the client certificate can be replaced while the client runs. */
@@ -60,6 +61,7 @@ export const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
   endpoints: true,
   name: true,
   holder: true,
+  recordErrorMessages: true,
   credential: true,
   drift: true,
   timeout: true,
@@ -87,6 +89,7 @@ export function checkOptions(options: ClientOptions, labels: FileLabels, warn: (
     endpoints: checkEndpoints(options.endpoints),
     name: checkName(options.name ?? defaultName(), 'name'),
     holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
+    recordErrorMessages: checkFlag(options.recordErrorMessages ?? false, 'recordErrorMessages'),
     credential: checkCredentialOptions(options, labels, warn),
     reloadable: (options.credentialFile ?? options.tls?.cert) !== undefined,
     drift: checkDrift(options.drift ?? LIMITS.driftMin),

@@ -7,6 +7,7 @@
  */
 
 import {
+  type AttemptOptions,
   checkMs,
   checkName,
   checkSlots,
@@ -16,12 +17,14 @@ import {
   encodeRequest,
   GRANTED,
   HELD,
+  type JobHeld,
   LEASE_OPS,
   LIMITS,
   OFFER,
   OFFERED,
   OK,
   OP,
+  type RecordStart,
 } from '@leasehold/protocol/core'
 import { abortedError, checked, invalidArgument, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
@@ -37,6 +40,7 @@ import type { AcquireCancellations } from './acquire-cancellation.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { Grant, type GrantDeps } from './grant.js'
 import { Lease, type LeaseDeps } from './lease.js'
+import { OutcomeLog } from './outcome-log.js'
 import { claim } from './renewals.js'
 import { untilGranted } from './unlimited-wait.js'
 import type { WorkOptions } from './with-lease.js'
@@ -47,10 +51,11 @@ export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
   /** The default holder name. */
   readonly holder: string
   readonly cancellations: AcquireCancellations
+  readonly recordErrorMessages: boolean
 }
 
 /** The validated arguments of one acquire. */
-export interface AcquireArgs {
+export interface AcquireArgs extends RecordStart, AttemptOptions {
   readonly name: string
   readonly holder: string
   readonly ttlMs: number
@@ -143,8 +148,8 @@ class AcquireCall extends Call {
   override readonly paced = true
   override persistent = false
   readonly seq: number
+  readonly args: AcquireArgs
   readonly #deps: AcquireDeps
-  readonly #args: AcquireArgs
   readonly #waitEndMs: number
   readonly #waitForever: boolean
   readonly #resolve: (reply: Reply) => void
@@ -164,7 +169,7 @@ class AcquireCall extends Call {
     this.#token = new PendingToken(deps.session)
     this.seq = this.#token.seq
     this.#deps = deps
-    this.#args = args
+    this.args = args
     this.#waitEndMs = waitEndMs
     this.#waitForever = waitForever
     this.#resolve = resolve
@@ -187,9 +192,9 @@ class AcquireCall extends Call {
     // Giving up would cost an unlimited wait its place.
     this.persistent = this.queued && this.isUnlimited()
     const args =
-      this.#args.waitMs === 0
-        ? this.#args
-        : { ...this.#args, waitMs: Math.ceil(this.queuedForMs()), waitForever: this.#waitForever }
+      this.args.waitMs === 0
+        ? this.args
+        : { ...this.args, waitMs: Math.ceil(this.queuedForMs()), waitForever: this.#waitForever }
     return encodeRequest(LEASE_OPS.acquire, args, this.#token.forAttempt())
   }
 
@@ -252,6 +257,7 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
     const { token, ttlMs } = result
     const holder = 'holder' in result ? result.holder : args.holder
     const grant = new Grant(deps, { name: args.name, token, holder, meta: args.meta, ttlMs }, reply.mark)
+    if (call.args.record !== undefined) grant.outcomes = new OutcomeLog(args)
     if ('holder' in result) {
       grant.renewed(reply.mark, result)
       if (grant.usable) {
@@ -297,8 +303,13 @@ function sendAcquire(
       stop()
       // A throttled acquire was never sent and cost the member nothing, so it is retried while its wait lasts.
       const delayMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
+      const isUnknown = error.code === 'INVALID_ARGUMENT'
+      // A cluster before format 7 rejects `record`. There the work runs without one, unless it has attempts.
+      if (isUnknown && args.attempts !== undefined) reject(attemptsUnsupported(args, error))
+      else if (isUnknown && args.record !== undefined)
+        resolve(sendAcquire(deps, withoutRecord(args), waitEndMs, waitForever))
       // A cluster before format 5 rejects `waitForever`. There the request waits for as long as one can.
-      if (waitForever && error.code === 'INVALID_ARGUMENT') resolve(sendAcquire(deps, args, waitEndMs, false))
+      else if (isUnknown && waitForever) resolve(sendAcquire(deps, args, waitEndMs, false))
       else if (delayMs === 0 || delayMs >= call.queuedForMs()) reject(error)
       else resolve(sleep(deps, delayMs, signal).then(() => sendAcquire(deps, args, waitEndMs, waitForever)))
     }
@@ -307,8 +318,21 @@ function sendAcquire(
   })
 }
 
+const withoutRecord = ({ record: _record, expectEveryMs: _expectEveryMs, ...args }: AcquireArgs): AcquireArgs => args
+
+function attemptsUnsupported({ name }: AcquireArgs, cause: LeaseholdError): LeaseholdError {
+  const detail = `cannot run ${name} with attempts: upgrade every member to 0.6.0 or later`
+  return new LeaseholdError('UPGRADE_PENDING', detail, { executed: cause.executed, cause })
+}
+
+/** A LeaseHeldError that also tells how the job has gone. */
+export class JobHeldError extends LeaseHeldError {
+  job!: JobHeld
+}
+
 function acquireError({ name, slots }: AcquireArgs, { code, fields }: Reply): LeaseholdError {
   if (code !== ERRORS.LEASE_HELD.wire) return grantError(name, code, fields)
-  const { holder, remainingMs, meta } = HELD.decode(fields)
-  return new LeaseHeldError(name, holder, remainingMs, meta, slots)
+  const { holder, remainingMs, meta, job } = HELD.decode(fields)
+  if (job === undefined) return new LeaseHeldError(name, holder, remainingMs, meta, slots)
+  return Object.assign(new JobHeldError(name, holder, remainingMs, meta, slots), { job })
 }

@@ -30,6 +30,7 @@ import {
 } from './grant-state.js'
 import { Handle, type HandleOwner } from './handle.js'
 import { LossReport } from './loss-report.js'
+import type { OutcomeLog } from './outcome-log.js'
 import { ReleaseCall, type ReleaseDeps } from './release.js'
 import { RenewalStatus } from './renewal-status.js'
 import { type Refusal, TransferQueue } from './transfer.js'
@@ -79,6 +80,8 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   context: Context | null = null
   /** For `runOnce()`: after the release, the cluster keeps the lease held until this time on the monotonic clock. */
   keepUntilMs: number | null = null
+  /** Null unless the cluster records the outcomes of its work. */
+  outcomes: OutcomeLog | null = null
   handover: ActiveHandover | null = null
   readonly #deps: GrantDeps
   #info: GrantInfo
@@ -171,10 +174,11 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   }
 
   /** Applies a successful reply. Validity counts from `sent`, taken before that attempt. Ignored after the end. */
-  renewed(sent: Mark, { ttlMs, remainingMs, holder, clusterMs, slot, slots }: Granted): void {
+  renewed(sent: Mark, { ttlMs, remainingMs, holder, clusterMs, slot, slots, recorded }: Granted): void {
     const { clockRate, connections, wheel } = this.#deps
     const mark = clockRate.answered(sent, clusterMs)
     if (!isRenewable(this.#state)) return
+    if (this.outcomes !== null) this.outcomes.recorded ??= recorded
     wheel.stalls.watch(ttlMs)
     this.#renewals.failures = 0
     this.#renewals.error = null

@@ -13,11 +13,12 @@ import { jitter } from '../util/backoff.js'
 import { parseRenewFor } from './bounded-renewal.js'
 import { rejectsWork } from './grant-state.js'
 import { Lease, releaseAndFindLoss } from './lease.js'
+import { causeOf, TIMEOUT } from './outcome-log.js'
 import { DISPOSE_MS } from './release.js'
 import { unlessAborted } from './renewals.js'
 import type { Loop } from './shutdown.js'
 import { afterDrains, runWork, type WorkDeps } from './with-lease.js'
-import { ErrorReporter, isCausedByAbort, wasGivenUp } from './work-errors.js'
+import { ErrorReporter, formatError, hasTimedOut, isCausedByAbort, wasGivenUp } from './work-errors.js'
 
 /**
  * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost,
@@ -62,7 +63,9 @@ interface Outcome {
 const LOST: Outcome = { stop: false, failed: false, error: null }
 const STOP: Outcome = { stop: true, failed: false, error: null }
 
-export interface LeadDeps extends SleepDeps, WorkDeps {}
+export interface LeadDeps extends SleepDeps, WorkDeps {
+  readonly recordErrorMessages: boolean
+}
 
 export class LeaderLoop implements Loop {
   readonly #deps: LeadDeps
@@ -219,13 +222,25 @@ export class LeaderLoop implements Loop {
     }
   }
 
-  /** Throws if the round outlasted `renewFor`. A leader whose rounds all give up on their signal would keep the lease. */
+  /**
+   * Logs the round's outcome. Throws if it outlasted `renewFor`: a leader whose rounds all give up on their signal would
+   * keep the lease.
+   */
   async #runRound(lease: Lease, signal: AbortSignal): Promise<unknown> {
-    const decision = await this.#work(lease, signal)
-    const { reason } = signal
-    const overran = reason instanceof LeaseLostError && reason.token === lease.token && reason.reason === 'expired'
-    if (overran && decision !== 'stop') throw reason
-    return decision
+    const { outcomes } = Lease.grantOf(lease)
+    const overran = (): boolean => hasTimedOut(signal) && signal.reason.token === lease.token
+    try {
+      const decision = await this.#work(lease, signal)
+      if (overran() && decision !== 'stop') throw signal.reason
+      outcomes?.succeeded()
+      return decision
+    } catch (error) {
+      const handedOver = error instanceof LeaseholdError && this.#isFromHandover(lease, error)
+      if (overran()) outcomes?.failed(TIMEOUT)
+      else if (!isCausedByAbort(error, signal) && !handedOver)
+        outcomes?.failed(causeOf(error, this.#deps.recordErrorMessages))
+      throw error
+    }
   }
 
   /** Work that stops because of its signal has not failed. A lost lease is reported, but needs no backoff. */
@@ -278,6 +293,3 @@ function recover(error: unknown, held: boolean): Outcome {
   if (error.retryable) return { stop: false, failed: true, error }
   throw error
 }
-
-const formatError = (error: unknown): string =>
-  error instanceof Error ? (error.stack ?? error.message) : String(error)

@@ -24,6 +24,7 @@ import type { TimerWheel } from '../time/timer-wheel.js'
 import { type Context, currentContext } from '../util/context.js'
 import { type GrantInfo, workerArgs } from './grant-info.js'
 import type { RequestEvent } from './grant-state.js'
+import type { OutcomeLog } from './outcome-log.js'
 
 /** `await using` and `close()` wait no longer than this for a release. */
 export const DISPOSE_MS = 2_000
@@ -35,6 +36,7 @@ export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
 interface Released {
   readonly info: GrantInfo
   readonly keepUntilMs: number | null
+  readonly outcomes: OutcomeLog | null
 }
 
 /** Null on success. Otherwise, why the grant had already ended. */
@@ -93,10 +95,11 @@ export class ReleaseCall extends Call {
   }
 
   override fields(): readonly unknown[] {
-    const { info, keepUntilMs } = this.#grant
+    const { info, keepUntilMs, outcomes } = this.#grant
     const keepMs = keepUntilMs === null ? 0 : Math.floor(keepUntilMs - this.#deps.clocks.monotonicMs())
     // A cluster before format 6 rejects this, and the lease expires instead.
-    if (keepMs > 0) return encodeRequest(LEASE_OPS.release, { ...info, keepMs })
+    if (keepMs > 0) return encodeRequest(LEASE_OPS.release, { ...info, keepMs, ...outcomes?.forRelease() })
+    if (outcomes !== null) return encodeRequest(LEASE_OPS.release, { ...info, ...outcomes.forRelease() })
     if (info.worker === undefined) return encodeRequest(LEASE_OPS.release, info)
     return encodeRequest(WORKER_OPS.workerLeave, { ...workerArgs(info), ...this.#exit })
   }

@@ -56,7 +56,8 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 
   override fields(): readonly unknown[] {
-    const { info } = this.#grant
+    const { info, outcomes } = this.#grant
+    if (outcomes !== null) return encodeRequest(LEASE_OPS.renew, { ...info, ...outcomes.forRenewal() })
     if (info.worker === undefined) return encodeRequest(LEASE_OPS.renew, info)
     return encodeRequest(WORKER_OPS.workerCheckIn, workerArgs(info))
   }

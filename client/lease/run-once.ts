@@ -1,7 +1,7 @@
 /** The options and the result of `runOnce()`. */
 
-import { checkMs, type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
-import { checked, invalidArgument } from '../errors.js'
+import { checkInteger, checkMs, type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
+import { checked, invalidArgument, type JobFailure } from '../errors.js'
 import { WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import { type KnownOptions, rejectUnknownOptions, warnOnce } from '../util/unknown-options.js'
@@ -23,7 +23,7 @@ export interface RunOnceOptions extends WaitOptions {
    */
   readonly renewFor?: Duration | undefined
   /**
-   * How long the lease outlasts a crash: 100 ms to 1 day. A longer `atLeast` replaces it.
+   * How long the lease outlasts a crash: 100 ms to 1 day. Without `attempts`, a longer `atLeast` replaces it.
    * @defaultValue `'10s'`
    */
   readonly ttl?: Duration | undefined
@@ -32,12 +32,24 @@ export interface RunOnceOptions extends WaitOptions {
    * @defaultValue the client's `holder`
    */
   readonly holder?: string | undefined
+  /**
+   * Declares the job safe to repeat, and sets the most runs for one scheduled time, among all callers: 1 to 100. A caller
+   * that finds the job running waits. If a run throws or its holder dies, one caller repeats it after a backoff. If the last
+   * one fails, every caller throws.
+   * @defaultValue a failed run is not repeated, and no caller waits
+   */
+  readonly attempts?: number | undefined
+  /**
+   * The cluster shows the job as overdue when no success is this recent: 1 s to 400 days. Choose the schedule's interval
+   * plus the longest run. It applies from the first run until the job's record is deleted.
+   */
+  readonly expectEvery?: Duration | undefined
 }
 
-/** Whether this call of `runOnce()` ran the work, and what that returned. */
+/** Whether this call of `runOnce()` ran the work, and what that returned. `failure` is present if it skipped a job whose run had failed. */
 export type RunOnceResult<T> =
-  | { readonly ran: true; readonly value: T }
-  | { readonly ran: false; readonly value: undefined }
+  | { readonly ran: true; readonly value: T; readonly failure?: undefined }
+  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure }
 
 const OPTIONS: KnownOptions<RunOnceOptions> = {
   ...WAIT_OPTIONS,
@@ -45,6 +57,8 @@ const OPTIONS: KnownOptions<RunOnceOptions> = {
   renewFor: true,
   ttl: true,
   holder: true,
+  attempts: true,
+  expectEvery: true,
 }
 
 interface RunOnceArgs {
@@ -53,7 +67,7 @@ interface RunOnceArgs {
   readonly atLeastMs: number
 }
 
-/** Throws INVALID_ARGUMENT. The TTL covers `atLeast`, so that a crash does not cut it short. */
+/** Throws INVALID_ARGUMENT. Without `attempts`, the TTL covers `atLeast`, so that a crash does not cut it short. */
 export function checkRunOnce(deps: AcquireDeps, name: string, options: RunOnceOptions): RunOnceArgs {
   rejectUnknownOptions('runOnce', options ?? {}, OPTIONS)
   if (options?.atLeast === undefined)
@@ -68,10 +82,29 @@ export function checkRunOnce(deps: AcquireDeps, name: string, options: RunOnceOp
     warnOnce(deps, `atLeast of ${name}`, detail)
   }
   return {
-    acquireArgs: { ...args, ttlMs: Math.max(args.ttlMs, atLeastMs) },
+    acquireArgs: asJob(args, atLeastMs, options),
     workOptions: { signal, renewForMs: parseRenewFor(renewFor) },
     atLeastMs,
   }
+}
+
+/** The acquire of a job. Throws INVALID_ARGUMENT. */
+export function asJob(
+  args: AcquireArgs,
+  atLeastMs: number,
+  { attempts, expectEvery }: Pick<RunOnceOptions, 'attempts' | 'expectEvery'>,
+): AcquireArgs {
+  const { attemptsMax, expectEveryMsMin, expectEveryMsMax } = LIMITS
+  return checked(() => ({
+    ...args,
+    record: 'job',
+    ...(attempts === undefined
+      ? { ttlMs: Math.max(args.ttlMs, atLeastMs) }
+      : { attempts: checkInteger(attempts, 'attempts', 1, attemptsMax), atLeastMs }),
+    ...(expectEvery !== undefined && {
+      expectEveryMs: checkMs(durationMs(expectEvery, 'expectEvery'), 'expectEvery', expectEveryMsMin, expectEveryMsMax),
+    }),
+  }))
 }
 
 /**

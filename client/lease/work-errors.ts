@@ -10,6 +10,17 @@ const CAUSES_MAX = 8
 /** Whether the lease ended by its holder's own release, transfer or handover, which is no loss. */
 export const wasGivenUp = (error: unknown): boolean => error instanceof LeaseLostError && isVoluntary(error.reason)
 
+/** Whether the signal of some work has aborted because that work outlasted its lease or `renewFor`. */
+export const hasTimedOut = ({ reason }: AbortSignal): boolean =>
+  reason instanceof LeaseLostError && reason.reason === 'expired'
+
+/** Whether a request may succeed later. An acquire is lost or STALE if it or its reply was delayed for long. */
+export const isTransient = (error: unknown): error is LeaseholdError =>
+  error instanceof LeaseholdError && (error.retryable || error.code === 'STALE' || error instanceof LeaseLostError)
+
+export const formatError = (error: unknown): string =>
+  error instanceof Error ? (error.stack ?? error.message) : String(error)
+
 /** Node's timers and streams wrap a signal's reason in such an error. */
 export const isAbortError = (error: unknown): error is Error => (error as Error | null)?.name === 'AbortError'
 

@@ -1,17 +1,20 @@
 /**
- * One worker's requests to its partition group: joining, reading the workers, and acquiring free partitions.
+ * One worker's requests to its partition group: joining, reading the workers and backoffs, acquiring free partitions,
+ * and reporting hanging calls.
  *
  * Invariant: two counts never run together. A partition is used only after a linearizable read, sent after its grant,
  * has shown no holder with another count. Of two grants that coexist, the read for the later one shows the earlier.
  */
 
-import { LEASE_OPS, LIMITS, leaseInfoOf } from '@leasehold/protocol/core'
+import { LEASE_OPS, LIMITS, leaseInfoOf, OUTCOME_OPS, type ReplyOf } from '@leasehold/protocol/core'
 import { LeaseholdError } from '../errors.js'
 import { type AcquireArgs, type AcquireDeps, acquire, nullIfHeld } from '../lease/acquire.js'
 import { type BoundedRenewal, renewUntilStopped } from '../lease/bounded-renewal.js'
 import { Lease } from '../lease/lease.js'
+import type { FailureCause } from '../lease/outcome-log.js'
 import { ignore, nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { LeaseInfo } from '../types.js'
+import type { HangingCall } from './hanging-calls.js'
 import type { PartitionArgs } from './options.js'
 import { GROUP_SIZE_MAX, type GroupWorker, workersOf } from './shares.js'
 
@@ -19,6 +22,10 @@ import { GROUP_SIZE_MAX, type GroupWorker, workersOf } from './shares.js'
 export const BATCH_MAX = 100
 
 type Acquires = Pick<PartitionArgs<unknown>, 'slot' | 'membership'>
+
+type Backoff = ReplyOf<typeof OUTCOME_OPS.backoff.reply>
+
+const NO_BACKOFF: Backoff = { backoffMs: 0, failedToken: 0 }
 
 /** The reason why a worker cannot have partitions for now. */
 export const standbyError = (why: string): LeaseholdError =>
@@ -30,6 +37,10 @@ export class Group {
   readonly #callOptions: RequestOptions
   #membership: { readonly lease: Lease; readonly renewal: BoundedRenewal } | null = null
   #permitted = false
+  /** When it started, until it has joined for the first time. */
+  #newSinceMs: number | null
+  /** Whether the cluster keeps outcome records, as of the last join. */
+  #hasRecords = true
   /** The holders of `NAME/workers` at the last read. */
   size = 0
 
@@ -38,18 +49,15 @@ export class Group {
     this.#deps = deps
     this.#acquires = acquires
     this.#callOptions = { timeoutMs: deps.timeoutMs, signal }
-  }
-
-  /** Whether this worker joined, and has lost its membership since. */
-  get lapsed(): boolean {
-    return this.#membership?.lease.remainingMs() === 0
+    this.#newSinceMs = deps.clocks.monotonicMs()
   }
 
   /** Joins unless this worker is a member. Returns the token of its membership. */
   async join(): Promise<number> {
-    if (this.lapsed) await this.leave()
+    if (this.#membership?.lease.remainingMs() === 0) await this.leave()
     if (this.#membership !== null) return this.#membership.lease.token
     if (!this.#permitted) await this.#checkPermission()
+    if (this.#newSinceMs !== null) await this.#checkCrashes(this.#newSinceMs)
     const { membership } = this.#acquires
     const lease = await this.#tryAcquire(membership)
     if (lease === null) {
@@ -58,12 +66,16 @@ export class Group {
       throw standbyError(`${membership.name} ${this.size >= GROUP_SIZE_MAX ? full : 'is in use as another lease'}`)
     }
     this.#membership = { lease, renewal: renewUntilStopped(this.#deps, Lease.grantOf(lease)) }
+    this.#newSinceMs = null
+    this.#hasRecords = Lease.grantOf(lease).outcomes !== null
     return lease.token
   }
 
-  /** Never rejects. */
-  async leave(): Promise<void> {
+  /** `failed` is recorded as the reason, for operators. Never rejects. */
+  async leave(failed?: { readonly cause: FailureCause; readonly times: number }): Promise<void> {
     const membership = this.#membership
+    if (membership !== null && failed !== undefined)
+      Lease.grantOf(membership.lease).outcomes?.failed(failed.cause, failed.times)
     this.#membership = null
     membership?.renewal.stop()
     await membership?.lease[Symbol.asyncDispose]()
@@ -74,6 +86,18 @@ export class Group {
     const { holders } = await this.#read(this.#acquires.membership.name)
     this.size = holders.length
     return workersOf(holders)
+  }
+
+  backoffOf(partition: number): Promise<Backoff> {
+    return this.#readBackoff(this.#acquires.slot.name, partition)
+  }
+
+  /** Does not wait. If the report is lost, the next one or its expiry corrects that. */
+  reportHang({ partition: slot, token }: HangingCall, ttlMs: number): void {
+    if (!this.#hasRecords) return
+    const args = { name: this.#acquires.slot.name, slot, token, ttlMs }
+    const request = { operation: OUTCOME_OPS.hang, args, ok: ignore, keepAlive: false }
+    sendRequest(this.#deps, { timeoutMs: this.#deps.timeoutMs }, request).catch(ignore)
   }
 
   /** Acquires up to `wanted` free partitions, and at most one batch. */
@@ -108,6 +132,23 @@ export class Group {
     const other = holders.find(({ slots }) => slots !== count)
     if (other === undefined) return count - holders.length
     throw standbyError(`its count is ${count}, but ${name} still has a holder with a count of ${other.slots}`)
+  }
+
+  /** Throws while a new worker must wait after a crash. Each start of a worker that keeps crashing would take a share. */
+  async #checkCrashes(sinceMs: number): Promise<void> {
+    const { backoffMs } = await this.#readBackoff(this.#acquires.membership.name, 0)
+    if (this.#deps.clocks.monotonicMs() - sinceMs >= backoffMs || (await this.workers()).length === 0) return
+    throw standbyError(`a worker has just crashed, so new ones join after ${backoffMs / 1_000} s`)
+  }
+
+  async #readBackoff(name: string, slot: number): Promise<Backoff> {
+    if (!this.#hasRecords) return NO_BACKOFF
+    const request = { operation: OUTCOME_OPS.backoff, args: { name, slot }, ok: (backoff: Backoff) => backoff }
+    return sendRequest(this.#deps, this.#callOptions, request).catch((error: unknown) => {
+      // A member before 0.6.0 does not know the operation.
+      if (error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT') return NO_BACKOFF
+      throw error
+    })
   }
 
   /** Releases a grant that cannot exist. A standby would otherwise find out that it lacks the permission when it is needed. */

@@ -1,13 +1,13 @@
 /** The arguments of `partitions()`, and their validation. */
 
-import { type Duration, describe, LIMITS } from '@leasehold/protocol/core'
-import { invalidArgument } from '../errors.js'
+import { checkInteger, type Duration, describe, LIMITS, workersNameOf } from '@leasehold/protocol/core'
+import { checked, invalidArgument } from '../errors.js'
 import { type AcquireArgs, type AcquireDeps, checkAcquire } from '../lease/acquire.js'
 import { parseRenewFor } from '../lease/bounded-renewal.js'
 import type { Lease } from '../lease/lease.js'
 import { checkWork } from '../lease/with-lease.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
-import { checkCount, GROUP_SIZE_MAX, workerMetaOf, workersNameOf } from './shares.js'
+import { checkCount, GROUP_SIZE_MAX, workerMetaOf } from './shares.js'
 
 /**
  * What follows a round of {@link PartitionWork}: another at once, another after a pause of at most 1 s, or the shutdown
@@ -42,6 +42,12 @@ export interface PartitionOptions<State = undefined> {
    */
   readonly renewFor?: Duration | undefined
   /**
+   * The most calls of `work`, `setup` and `cleanup` that run at once in this worker: 1 to 1,000. The other partitions wait
+   * their turn, and are renewed meanwhile. A call stops counting once its partition has expired.
+   * @defaultValue one for each partition
+   */
+  readonly concurrency?: number | undefined
+  /**
    * The worker's name in the console and in `lease get`.
    * @defaultValue the client's `holder`
    */
@@ -70,6 +76,7 @@ const OPTIONS: KnownOptions<PartitionOptions> = {
   count: true,
   ttl: true,
   renewFor: true,
+  concurrency: true,
   holder: true,
   signal: true,
   setup: true,
@@ -100,18 +107,19 @@ export function checkPartitions<State>(
   checkWork(work)
   rejectUnknownOptions<PartitionOptions<State>>('partitions', options ?? {}, OPTIONS)
   const count = checkCount(options?.count)
-  const { ttl, holder, signal, setup, cleanup, onError } = options
+  const { ttl, holder, concurrency, signal, setup, cleanup, onError } = options
   for (const [option, value] of Object.entries({ setup, cleanup, onError })) {
     if (value !== undefined && typeof value !== 'function')
       throw invalidArgument(`${option} must be a function, not ${describe(value)}`)
   }
   if (signal !== undefined && typeof signal?.addEventListener !== 'function')
     throw invalidArgument('signal must be an AbortSignal, such as the signal property of an AbortController')
-  const slot = checkAcquire(deps, name, { ttl, holder, slots: count })
+  if (concurrency !== undefined) checked(() => checkInteger(concurrency, 'concurrency', 1, GROUP_SIZE_MAX))
+  const slot: AcquireArgs = { ...checkAcquire(deps, name, { ttl, holder, slots: count }), record: 'partition' }
   if (Buffer.byteLength(name) > NAME_BYTES_MAX)
     throw invalidArgument(`name must be at most ${NAME_BYTES_MAX} bytes, because the workers hold NAME/workers`)
   const joining = { ttl, holder, slots: GROUP_SIZE_MAX, meta: workerMetaOf(count) }
-  const membership = checkAcquire(deps, workersNameOf(name), joining)
+  const membership: AcquireArgs = { ...checkAcquire(deps, workersNameOf(name), joining), record: 'workers' }
   const renewForMs = parseRenewFor(options.renewFor)
-  return { name, count, slot, membership, renewForMs, signal, setup, cleanup, onError, work }
+  return { name, count, slot, membership, renewForMs, concurrency, signal, setup, cleanup, onError, work }
 }

@@ -24,8 +24,6 @@ export function checkCount(count: unknown): number {
   throw invalidArgument(`count must be a whole number from 1 to ${GROUP_SIZE_MAX}, not ${describe(count)}`)
 }
 
-export const workersNameOf = (name: string): string => `${name}/workers`
-
 export const workerMetaOf = (count: number): string => JSON.stringify({ count })
 
 /** The workers among the holders of `NAME/workers`, in the same order. Other holders get no share. */

@@ -1,36 +1,53 @@
 /**
- * One worker's ownership of one partition: `setup`, the rounds, `cleanup` and the release.
+ * One worker's ownership of one partition: its backoff, `setup`, the rounds, `cleanup` and the release. Three failed calls
+ * in a row end it, and so does one that outlasts its lease or `renewFor`.
  *
  * Invariants: the application's calls never overlap, and the lease is never released under one. `setup` and rounds start
  * only under a valid lease. A timer renews it between the calls, but during one only for `renewFor`.
  */
 
-import { describe } from '@leasehold/protocol/core'
-import { invalidArgument, LeaseLostError } from '../errors.js'
+import { describe, errorBackoffMs } from '@leasehold/protocol/core'
+import { invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { BoundedRenewal, renewUntilStopped } from '../lease/bounded-renewal.js'
 import type { Grant } from '../lease/grant.js'
 import { Lease, releaseAndFindLoss } from '../lease/lease.js'
+import { causeOf, type FailureCause, TIMEOUT } from '../lease/outcome-log.js'
 import { afterDrains, runWork } from '../lease/with-lease.js'
 import { isCausedByAbort, wasGivenUp } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
 import { currentContext } from '../util/context.js'
+import type { FailedTenure } from './health.js'
 import type { PartitionArgs } from './options.js'
+import type { Permits } from './permits.js'
 
 const IDLE_MS_MAX = 1_000
-const BACKOFF_BASE_MS = 500
-const BACKOFF_MAX_MS = 30_000
+const FAILURES_MAX = 3
+const RETRY_MS = { base: 500, max: 2_000 }
+/** Only hanging calls cause a longer backoff than this. It ends when they return, so the owner polls it. */
+const ERROR_BACKOFF_MS_MAX = errorBackoffMs(Number.POSITIVE_INFINITY)
+const BACKOFF_POLL_MS = 1_000
+
+/** What a partition's earlier tenures mean for a new one. */
+export interface Inheritance {
+  /** Consecutive failures. */
+  readonly failures: number
+  readonly backoffMs: number
+}
 
 /** What a tenure needs from its worker. */
 export interface TenureOwner {
-  /** Whether so many earlier calls for this partition still hang that no other may start. */
-  isSuspended(partition: number): boolean
-  /** A round has returned or thrown in time, `ranMs` after the tenure's setup. */
-  progressed(partition: number, ranMs: number): void
-  /** A call has outlasted its lease or `renewFor`. */
-  timedOut(): void
+  /** Null without a `concurrency`. */
+  readonly permits: Permits | null
+  /** How long the partition must not run because of this worker's own hanging calls. */
+  ownBackoffMs(partition: number): number
+  /** Reads the partition's backoff from the cluster. */
+  groupBackoffMs(partition: number): Promise<number>
+  /** A round has succeeded, `ranMs` after the tenure's setup. */
+  succeeded(partition: number, ranMs: number): void
+  failed(tenure: FailedTenure): void
   stop(): void
   report(error: unknown, partition: number): void
 }
@@ -47,12 +64,18 @@ export class Tenure<State> {
   #betweenCalls: BoundedRenewal | null
   /** Null until `setup` has succeeded. */
   #prepared: { readonly state: State; readonly atMs: number } | null = null
-  /** Consecutive calls that threw. */
-  #failures = 0
+  /** The partition's consecutive failures, and how many of them were in this tenure. */
+  #failures: number
+  #ownFailures = 0
+  #backoffMs: number
+  #hasTimedOut = false
+  #lastCallThrew = false
   #hasReportedLoss = false
 
-  constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease) {
+  constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease, inherited: Inheritance) {
     this.lease = lease
+    this.#failures = inherited.failures
+    this.#backoffMs = inherited.backoffMs
     this.#deps = deps
     this.#args = args
     this.#owner = owner
@@ -63,6 +86,9 @@ export class Tenure<State> {
   get partition(): number {
     return this.lease.slot
   }
+  get token(): number {
+    return this.lease.token
+  }
   /** Whether it counts toward the worker's share. */
   get kept(): boolean {
     return this.lease.remainingMs() > 0 && !this.#ending.signal.aborted
@@ -71,11 +97,18 @@ export class Tenure<State> {
     return this.#betweenCalls === null
   }
   /** Whether a call is still running although the lease has ended. */
-  get abandoned(): boolean {
+  get hangs(): boolean {
     return this.inCall && this.lease.remainingMs() === 0
   }
+  /** Whether the partition's latest round failed, here or elsewhere, or it waits out a backoff. */
   get failing(): boolean {
-    return this.#failures > 0
+    return this.#failures > 0 || this.#backoffMs > 0
+  }
+  get failedHere(): boolean {
+    return this.#ownFailures > 0
+  }
+  get lastCallThrew(): boolean {
+    return this.#lastCallThrew
   }
 
   /** Asks the running call to end, and starts no further round. `why` completes "partition 3 of orders ...". */
@@ -95,6 +128,7 @@ export class Tenure<State> {
     await runWork(this.#deps, grants, { renewForMs: null, main: this.#args.work, onLoss }, async (lost) => {
       if (lost.aborted) this.#interrupt(lost.reason)
       onAbort(lost, () => this.#interrupt(lost.reason))
+      await this.#waitOutBackoff()
       await this.#runRounds()
       await this.#cleanUp()
     })
@@ -117,32 +151,82 @@ export class Tenure<State> {
     const { name, token } = this.lease
     const isFromStalls = this.#grant.lossReport?.isFromStalls === true
     const timedOut = this.inCall && (loss.reason === 'expired' || isFromStalls)
-    if (timedOut) this.#owner.timedOut()
+    if (timedOut && !this.#hasTimedOut) this.#owner.failed(this.#countFailure(TIMEOUT))
+    this.#hasTimedOut ||= timedOut
     const unrenewed = timedOut && this.#args.renewForMs === null && !isFromStalls
     const detail = `the partition expired while its work was running. Unless the work hangs, set renewFor to the longest that a round may take`
     const error = unrenewed ? new LeaseLostError(name, token, 'expired', 'yes', detail) : loss
     this.#owner.report(error, this.partition)
   }
 
+  /** An acquire gets the lowest free partition, so a partition in backoff stays held. */
+  async #waitOutBackoff(): Promise<void> {
+    const { clocks } = this.#deps
+    const { partition } = this
+    const isPolled = this.#backoffMs > ERROR_BACKOFF_MS_MAX
+    let endMs = clocks.monotonicMs() + this.#backoffMs
+    for (let polls = 0; this.kept; polls++) {
+      const ownMs = this.#owner.ownBackoffMs(partition)
+      this.#backoffMs = Math.max(0, endMs - clocks.monotonicMs(), ownMs)
+      if (this.#backoffMs === 0) return
+      if (polls === 0 && (isPolled || ownMs > 0)) this.#reportHangs(ownMs > 0)
+      await sleep(this.#deps, Math.min(this.#backoffMs, BACKOFF_POLL_MS), this.#ending.signal).catch(() => {})
+      const groupMs = isPolled && this.kept ? await this.#owner.groupBackoffMs(partition).catch(() => null) : null
+      if (groupMs !== null) endMs = clocks.monotonicMs() + groupMs
+    }
+  }
+
+  #reportHangs(areOwn: boolean): void {
+    const { partition, token } = this
+    const limit = this.#backoffMs < 86_400_000 ? `, or for ${Math.ceil(this.#backoffMs / 60_000)} min` : ''
+    const detail = `several calls for partition ${partition} still hang, so it does not run until one returns${limit}; give the work a timeout, or make it stop on its signal`
+    this.#owner.report(new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' }), partition)
+    // Another worker may be able to run it.
+    if (areOwn) this.#owner.failed({ partition, token, failures: this.#failures, wasHealthy: false, cause: TIMEOUT })
+  }
+
   async #runRounds(): Promise<void> {
     const { signal } = this.#ending
+    const { permits } = this.#owner
     const { token, ttlMs } = this.lease
     const idleMs = Math.min(IDLE_MS_MAX, ttlMs / 8)
     const minMs = Math.floor(ttlMs / 4)
     while (this.kept) {
       let pauseMs = idleMs
+      let hasCalled = false
       try {
+        if (permits !== null) await permits.take(this, signal)
         await this.lease.ensure(minMs, { signal })
         await this.#deps.turns.next()
         // Other rounds may have blocked the event loop since `ensure()`.
         if (!this.kept || this.lease.remainingMs() < minMs) continue
-        if (!this.#owner.isSuspended(this.partition) && (await this.#step()) === 'again') pauseMs = 0
+        hasCalled = true
+        if ((await this.#step()) === 'again') pauseMs = 0
       } catch (error) {
-        if (!isCausedByAbort(error, signal)) this.#owner.report(error, this.partition)
-        pauseMs = backoffMs(this.#deps.session.seed, token | 0, ++this.#failures, BACKOFF_MAX_MS, BACKOFF_BASE_MS)
+        if (!isCausedByAbort(error, signal)) {
+          this.#owner.report(error, this.partition)
+          if (hasCalled && !this.#hasTimedOut) this.#callFailed(error)
+        }
+        pauseMs = backoffMs(this.#deps.session.seed, token | 0, this.#ownFailures || 1, RETRY_MS.max, RETRY_MS.base)
+      } finally {
+        permits?.release(this)
       }
       await sleep(this.#deps, pauseMs, signal).catch(() => {})
     }
+  }
+
+  #callFailed(error: unknown): void {
+    const failed = this.#countFailure(causeOf(error, this.#deps.recordErrorMessages))
+    if (this.#ownFailures < FAILURES_MAX) return
+    this.end(`is being released, because its work failed ${FAILURES_MAX} times in a row`)
+    this.#owner.failed(failed)
+  }
+
+  #countFailure(cause: FailureCause): FailedTenure {
+    this.#ownFailures++
+    this.#grant.outcomes?.failed(cause)
+    const failures = ++this.#failures
+    return { partition: this.partition, token: this.token, failures, wasHealthy: failures === this.#ownFailures, cause }
   }
 
   /** Runs `setup` until it has succeeded, and then one round at a time. */
@@ -165,24 +249,36 @@ export class Tenure<State> {
       if (decision === 'stop') this.#owner.stop()
       else if (decision !== 'again' && decision !== 'idle' && !signal.aborted)
         throw invalidArgument(`the work must return 'again', 'idle' or 'stop', not ${describe(decision)}`)
-      this.#failures = 0
+      if (!this.#hasTimedOut) this.#roundSucceeded(this.#deps.clocks.monotonicMs() - atMs)
       return decision === 'idle' ? 'idle' : 'again'
     } finally {
       unsubscribe()
-      // Work that only ends on its signal has made no progress.
-      if (!signal.aborted) this.#owner.progressed(partition, this.#deps.clocks.monotonicMs() - atMs)
     }
+  }
+
+  #roundSucceeded(ranMs: number): void {
+    this.#failures = 0
+    this.#ownFailures = 0
+    this.#grant.outcomes?.succeeded()
+    // Work that only ends on its signal says nothing about the worker.
+    if (!this.#ending.signal.aborted) this.#owner.succeeded(this.partition, ranMs)
   }
 
   async #cleanUp(): Promise<void> {
     const { cleanup } = this.#args
     if (cleanup === undefined || this.#prepared === null) return
     const { state } = this.#prepared
+    const { permits } = this.#owner
+    const { lastCallThrew } = this
+    if (permits !== null) await permits.take(this)
     await this.#deps.turns.next()
     try {
       await this.#call(() => cleanup(this.partition, this.lease, state))
     } catch (error) {
       this.#owner.report(error, this.partition)
+    } finally {
+      permits?.release(this)
+      this.#lastCallThrew = lastCallThrew
     }
   }
 
@@ -192,8 +288,11 @@ export class Tenure<State> {
     this.#betweenCalls!.stop()
     this.#betweenCalls = null
     const renewal = renewForMs === null ? null : new BoundedRenewal(this.#deps, this.#grant, renewForMs, onLimit)
+    this.#lastCallThrew = true
     try {
-      return await call()
+      const result = await call()
+      this.#lastCallThrew = false
+      return result
     } finally {
       // A call that blocked the event loop ends before the timer of an expiry can fire.
       this.#grant.expireIfDue()

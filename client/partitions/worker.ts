@@ -3,51 +3,43 @@
  * rests on the partitions' leases alone, so an outdated view of the group costs only balance.
  */
 
-import { closedError, LeaseholdError, LeaseLostError } from '../errors.js'
+import { LIMITS } from '@leasehold/protocol/core'
+import { closedError, LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
-import type { Lease } from '../lease/lease.js'
+import { Lease } from '../lease/lease.js'
+import { TIMEOUT } from '../lease/outcome-log.js'
 import { DISPOSE_MS } from '../lease/release.js'
 import type { Loop } from '../lease/shutdown.js'
-import { ErrorReporter } from '../lease/work-errors.js'
+import { ErrorReporter, isTransient } from '../lease/work-errors.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
 import { currentContext } from '../util/context.js'
-import { AbandonedCalls } from './abandoned-calls.js'
 import { BATCH_MAX, Group, standbyError } from './group.js'
+import { HangingCalls } from './hanging-calls.js'
+import { type FailedTenure, Health } from './health.js'
 import type { PartitionArgs } from './options.js'
+import { Permits } from './permits.js'
 import { pollMs, shareOf } from './shares.js'
 import { Tenure, type TenureOwner } from './tenure.js'
 
 /** Once a tenure has worked for this long, the partition's earlier hangs no longer count. */
 const RECOVERED_MS = 300_000
-/** A stuck worker first tries again after the longer of these. The delay grows until a round ends in time. */
-const REJOIN = { ms: 60_000, ttls: 6 }
+/** A turn, and the report of a hanging call, last at least this many of the longest intervals between polls. */
+const TURN_POLLS = 3
 const SHUTDOWN_POLL_MS = 20
 
-/**
- * | state   | entered when                                            | until `untilMs`, the worker |
- * |---------|---------------------------------------------------------|-----------------------------|
- * | working | a round ends in time, or an abandoned call returns      | keeps its share             |
- * | suspect | a call times out, or only suspended partitions are left | acquires nothing            |
- * | stuck   | it is suspect, and has no partition left that can run   | stays out of the group      |
- */
-type Health = { readonly kind: 'working' } | { readonly kind: 'suspect' | 'stuck'; readonly untilMs: number }
-
-const WORKING: Health = { kind: 'working' }
-
 export class PartitionWorker<State> implements Loop, TenureOwner {
+  readonly permits: Permits | null
   readonly #deps: AcquireDeps
   readonly #args: PartitionArgs<State>
   readonly #group: Group
-  /** The tenures that have not finished, oldest first, other than those in `#abandoned`. */
+  /** The tenures that have not finished, oldest first, other than those in `#hanging`. */
   readonly #tenures = new Set<Tenure<State>>()
-  readonly #abandoned = new AbandonedCalls<Tenure<State>>()
-  #health = WORKING
-  /** How often it has been stuck since a round last ended in time. */
-  #timesStuck = 0
-  /** The causes of timeouts after which it has tried again at once, over the same period. */
-  readonly #retried = new Set<'pause' | 'slow work'>()
+  readonly #hanging = new HangingCalls((call, ttlMs) => this.#group.reportHang(call, ttlMs))
+  readonly #health = new Health()
+  /** When a call last outlasted its lease or `renewFor`. */
+  #timedOutMs = Number.NEGATIVE_INFINITY
   /** Identifies the error of the last poll, so that a lasting condition is reported once. */
   #problem: string | null = null
   readonly #stopping = new AbortController()
@@ -59,6 +51,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   constructor(deps: AcquireDeps, args: PartitionArgs<State>) {
     this.#deps = deps
     this.#args = args
+    this.permits = args.concurrency === undefined ? null : new Permits(args.concurrency)
     this.#group = new Group(deps, args, this.#stopping.signal)
     const warn = (error: unknown, partition: number | null): void => {
       const detail = error instanceof LeaseholdError ? error.message : ((error as Error)?.stack ?? String(error))
@@ -90,19 +83,23 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     if (this.#failure !== null) throw this.#failure.error
   }
 
-  isSuspended(partition: number): boolean {
-    return this.#abandoned.suspendedMs(partition, this.#nowMs) > 0
+  ownBackoffMs(partition: number): number {
+    return this.#hanging.backoffMs(partition, this.#nowMs)
   }
 
-  progressed(partition: number, ranMs: number): void {
-    this.#health = WORKING
-    this.#timesStuck = 0
-    this.#retried.clear()
-    if (ranMs >= RECOVERED_MS) this.#abandoned.forget(partition)
+  async groupBackoffMs(partition: number): Promise<number> {
+    return (await this.#group.backoffOf(partition)).backoffMs
   }
 
-  timedOut(): void {
-    if (this.#health.kind !== 'stuck') this.#health = { kind: 'suspect', untilMs: this.#nowMs + this.#args.slot.ttlMs }
+  succeeded(partition: number, ranMs: number): void {
+    this.#health.succeeded(partition)
+    this.#timedOutMs = Number.NEGATIVE_INFINITY
+    if (ranMs >= RECOVERED_MS) this.#hanging.forget(partition)
+  }
+
+  failed(tenure: FailedTenure): void {
+    this.#health.failed(tenure, this.#nowMs)
+    if (tenure.cause === TIMEOUT) this.#timedOutMs = this.#nowMs
   }
 
   stop(): void {
@@ -119,11 +116,15 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     return this.#deps.clocks.monotonicMs()
   }
 
+  get #turnMs(): number {
+    return TURN_POLLS * pollMs(this.#group.size, 1)
+  }
+
   /** One poll. Returns true if the next should follow at once. */
   async #balance(): Promise<boolean> {
-    const { count } = this.#args
-    this.#checkHealth()
-    if (this.#health.kind === 'stuck') await this.#stayOut(this.#health.untilMs)
+    const { count, slot } = this.#args
+    this.#trackHangs()
+    await this.#stayOut()
     const token = await this.#group.join()
     const workers = await this.#group.workers()
     if (!workers.some((worker) => worker.token === token)) {
@@ -131,75 +132,88 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       await this.#group.leave()
       return false
     }
-    const kept = this.#checkHealth()
+    this.#trackHangs()
+    const kept = [...this.#tenures].filter((tenure) => tenure.kept)
+    const mayWork = kept.some(({ failing }) => !failing)
+    if (this.#health.hasFailed && !mayWork && workers.length > 1) await this.#leave()
     const wanted = shareOf(workers, token) - kept.length
     if (wanted < 0) this.#shed(kept, -wanted)
     if (workers[0]!.count !== count)
       throw standbyError(`its count is ${count}, and it starts once older workers with ${workers[0]!.count} have left`)
-    // The other partitions may be about to expire too, and acquiring each again would keep them from healthy workers.
-    if (wanted <= 0 || (this.#health.kind !== 'working' && this.#nowMs < this.#health.untilMs)) return false
+    // The other partitions may be about to time out too, and acquiring each again would keep them from healthy workers.
+    if (wanted <= 0 || (mayWork && this.#nowMs < this.#timedOutMs + slot.ttlMs)) return false
     const leases = await this.#group.acquirePartitions(wanted)
-    this.#checkHealth()
+    this.#trackHangs()
     for (const lease of leases) this.#start(lease)
     return leases.length === BATCH_MAX
   }
 
-  /** Returns the tenures that count toward the share. */
-  #checkHealth(): Tenure<State>[] {
+  #trackHangs(): void {
     for (const tenure of this.#tenures) {
-      if (!tenure.abandoned) continue
+      if (!tenure.hangs) continue
       this.#tenures.delete(tenure)
-      this.#abandoned.add(tenure.partition, tenure, this.#nowMs)
+      this.#hanging.add(tenure, this.#nowMs)
+      this.permits?.release(tenure)
     }
-    const kept = [...this.#tenures].filter((tenure) => tenure.kept)
-    if (kept.some(({ partition }) => !this.isSuspended(partition))) return kept
-    if (kept.length > 0) this.timedOut()
-    // A call under a valid lease can still time out, and that must not count as a failed retry.
-    if (this.#health.kind !== 'suspect' || [...this.#tenures].some(({ inCall }) => inCall)) return kept
-    // A pause of the process ends the membership too, and slow work returns. Each gets one retry; hung work gets none.
-    const cause = this.#group.lapsed ? 'pause' : this.#abandoned.isEmpty ? 'slow work' : null
-    if (cause !== null && !this.#retried.has(cause)) {
-      this.#retried.add(cause)
-      this.#health = WORKING
-    } else {
-      const delayMs = Math.max(REJOIN.ms, REJOIN.ttls * this.#args.slot.ttlMs) * 2 ** Math.min(this.#timesStuck++, 6)
-      this.#health = { kind: 'stuck', untilMs: this.#nowMs + delayMs }
-    }
-    return kept
+    const ttlMs = Math.min(LIMITS.ttlMsMax, Math.max(this.#args.slot.ttlMs, Math.ceil(2 * this.#turnMs)))
+    this.#hanging.refresh(this.#nowMs, ttlMs)
   }
 
-  /** Throws unless it is time to try again. Without another worker that is at once, since not every partition may hang. */
-  async #stayOut(untilMs: number): Promise<void> {
-    this.#endTenures('is being released, because its worker is stuck')
-    await this.#group.leave()
-    const canRun = Array.from({ length: this.#args.count }).some((_, partition) => !this.isSuspended(partition))
-    if (canRun && (this.#nowMs >= untilMs || (await this.#group.workers()).length === 0)) this.#health = WORKING
-    if (this.#health.kind === 'stuck')
-      throw standbyError('its work hangs on all of its partitions, so it has left the group, and tries again later')
+  /** Throws, since the worker then stands by. */
+  async #leave(): Promise<never> {
+    const times = this.#health.leave(this.#nowMs, this.#turnMs)
+    const { cause } = this.#health.absence!
+    this.#endTenures('is being released, because nothing succeeds on its worker')
+    await this.#group.leave(times === 0 ? undefined : { cause, times })
+    throw absentError()
   }
 
-  /** Prefers partitions that do not work here, then those that can move at once, and then the newest. */
+  /** Throws while the worker stays out of the group. */
+  async #stayOut(): Promise<void> {
+    const { absence } = this.#health
+    if (absence === null) return
+    const [workers, { failedToken }] = await Promise.all([
+      this.#group.workers(),
+      this.#group.backoffOf(absence.partition),
+    ])
+    this.#trackHangs()
+    this.#health.poll({
+      nowMs: this.#nowMs,
+      turnMs: this.#turnMs,
+      holdsPartitions: this.#tenures.size > 0,
+      hasHangingCalls: !this.#hanging.isEmpty,
+      isGroupEmpty: workers.length === 0,
+      failedToken,
+    })
+    if (this.#health.absence !== null) throw absentError()
+  }
+
+  /**
+   * Prefers partitions that have failed here, then those that can move at once, and then the newest. One that has failed
+   * only elsewhere goes last, so that it gets its turn here.
+   */
   #shed(kept: readonly Tenure<State>[], excess: number): void {
-    const rank = ({ partition, failing, inCall }: Tenure<State>): number =>
-      this.isSuspended(partition) ? 0 : inCall ? 3 : failing ? 1 : 2
-    const ordered = kept.toSorted((a, b) => rank(a) - rank(b) || b.lease.token - a.lease.token)
+    const rank = ({ partition, failing, failedHere, inCall }: Tenure<State>): number => {
+      if (!failing) return inCall ? 2 : 1
+      return (failedHere || this.#health.failuresOf(partition) > 0) && !inCall ? 0 : 3
+    }
+    const ordered = kept.toSorted((a, b) => rank(a) - rank(b) || b.token - a.token)
     for (const tenure of ordered.slice(0, excess)) tenure.end('is moving to another worker')
   }
 
   #start(lease: Lease): void {
-    const tenure = new Tenure(this.#deps, this.#args, this, lease)
-    const { partition } = tenure
+    const { slot } = lease
+    const health = this.#health
+    const recorded = Lease.grantOf(lease).outcomes?.recorded
+    if (recorded?.failures === 0) health.forget(slot)
+    const inherited = recorded ?? { failures: health.failuresOf(slot), backoffMs: health.backoffMs(slot, this.#nowMs) }
+    const tenure = new Tenure(this.#deps, this.#args, this, lease, inherited)
     this.#tenures.add(tenure)
     if (this.#stopping.signal.aborted) tenure.end('is being released, because its worker is stopping')
-    else if (this.isSuspended(partition)) {
-      const minutes = Math.ceil(this.#abandoned.suspendedMs(partition, this.#nowMs) / 60_000)
-      const limit = Number.isFinite(minutes) ? `, or for ${minutes} min` : ''
-      const detail = `several calls for partition ${partition} still hang, so this worker keeps it without running it until one returns${limit}; make the work stop on its signal`
-      this.report(new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' }), partition)
-    }
     void tenure.run().then(() => {
       this.#tenures.delete(tenure)
-      if (this.#abandoned.remove(partition, tenure)) this.#health = WORKING
+      // The call was only slow, as behind a table lock.
+      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) health.endAbsence()
     })
   }
 
@@ -234,6 +248,5 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   }
 }
 
-/** An acquire is lost or STALE if it or its reply was delayed for long. */
-const isTransient = (error: unknown): error is LeaseholdError =>
-  error instanceof LeaseholdError && (error.retryable || error.code === 'STALE' || error instanceof LeaseLostError)
+const absentError = (): LeaseholdError =>
+  standbyError('nothing succeeds on it, so it has left the group to let others try, and returns after a backoff')

@@ -47,9 +47,6 @@ export const QUOTA_CONDITION_REVISION = 5
 /** Adds the number of takes that one request covers. */
 export const BATCH_COUNTS_REVISION = 5
 
-/** Adds outcome records. */
-export const OUTCOME_REVISION = 5
-
 /** The newest revision that this release speaks. */
 export const REVISION = SUBSCRIPTION_REVISION
 

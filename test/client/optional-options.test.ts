@@ -31,8 +31,9 @@ const acquire: Unset<Main.AcquireOptions> = { ...tryAcquire, wait: _, priority: 
 const run: Unset<Main.RunOptions> = { renewFor: _ }
 const withLease: Unset<Main.WithLeaseOptions> = { ...acquire, ...run }
 const lead: Unset<Main.LeadOptions> = { ...acquire, min: _, onError: _, renewFor: _ }
-const runOnce: Unset<Main.RunOnceOptions> = { ...wait, ...run, ttl: _, holder: _ }
+const runOnce: Unset<Main.RunOnceOptions> = { ...wait, ...run, ttl: _, holder: _, attempts: _, expectEvery: _ }
 const partitions: Unset<Main.PartitionOptions> = {
+  concurrency: _,
   ...run,
   ttl: _,
   holder: _,
@@ -51,6 +52,7 @@ const close: Unset<Main.CloseOptions> = { release: _, drain: _, waitFor: _ }
 const retries: Unset<Main.RetryOptions> = { start: _, max: _, perSuccess: _, pause: _, pauseMax: _ }
 const tls: Unset<Main.TlsOptions> = { ca: _, cert: _, key: _, servername: _ }
 const clientOptions: Unset<Main.ClientOptions> = {
+  recordErrorMessages: _,
   name: _,
   holder: _,
   credential: _,

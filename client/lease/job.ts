@@ -1,0 +1,170 @@
+/**
+ * The loop behind `runOnce()`: it runs a job or skips it, and with `attempts` waits for the other callers' runs and repeats
+ * a failed one. The cluster decides who runs each attempt.
+ *
+ * Invariant: once it has seen a window, every acquire names it, so that no delay makes it run the job for another.
+ */
+
+import { type JobHeld, LEASE_OPS } from '@leasehold/protocol/core'
+import { JobFailedError, type JobFailure, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
+import { ignore, sendRequest } from '../rpc/request.js'
+import { sleep } from '../time/sleep.js'
+import { jitter } from '../util/backoff.js'
+import { warnOnce } from '../util/unknown-options.js'
+import { type AcquireArgs, type AcquireDeps, acquire, JobHeldError } from './acquire.js'
+import type { Grant } from './grant.js'
+import { Lease } from './lease.js'
+import { causeOf, TIMEOUT } from './outcome-log.js'
+import { DISPOSE_MS } from './release.js'
+import type { RunOnceResult } from './run-once.js'
+import type { Shutdown } from './shutdown.js'
+import { formatError, hasTimedOut, isTransient, wasGivenUp } from './work-errors.js'
+
+export interface JobDeps extends AcquireDeps {
+  readonly shutdown: Shutdown
+}
+
+/** The time between a waiting caller's acquires. The longest leaves it two before a holder that has failed may retry. */
+const POLL_MS = { first: 200, max: 2_000 }
+
+/** Runs one attempt and releases its lease. If it throws, the attempt has failed. */
+export type Attempt<T> = (lease: Lease) => Promise<T>
+
+export class JobLoop<T> {
+  readonly #deps: JobDeps
+  readonly #args: AcquireArgs
+  readonly #attempt: Attempt<T>
+  readonly #onRetry: (error: unknown, attempt: number) => void
+  /** 0 until it has seen one. */
+  #window = 0
+  /** What this caller's latest attempt threw. */
+  #own: { readonly error: unknown } | null = null
+  /** The latest failure that the cluster has reported. */
+  #failure: JobFailure | null = null
+
+  /** `onRetry` receives the error of each attempt that is not the last. */
+  constructor(
+    deps: JobDeps,
+    args: AcquireArgs,
+    attempt: Attempt<T>,
+    onRetry?: (error: unknown, attempt: number) => void,
+  ) {
+    this.#deps = deps
+    this.#args = args
+    this.#attempt = attempt
+    this.#onRetry =
+      onRetry ??
+      ((error, number) =>
+        deps.warn(`attempt ${number} of ${args.attempts} of ${args.name} failed: ${formatError(error)}`))
+  }
+
+  async run(): Promise<RunOnceResult<T>> {
+    const { shutdown, session } = this.#deps
+    for (let poll = 0; !shutdown.hasBegun; poll++) {
+      const got = await this.#acquire()
+      if (got instanceof Lease) {
+        const ran = await this.#runAttempt(got)
+        if (ran !== null) return ran
+        poll = 0
+      } else if (this.#isOver(got)) return this.#skipped()
+      const pollMs = Math.min(POLL_MS.max, POLL_MS.first * 2 ** poll) * (1 - jitter(session.seed, poll, 0) / 4)
+      const retryInMs = (got instanceof Lease ? 0 : got?.retryInMs) || pollMs
+      await sleep(this.#deps, Math.min(pollMs, retryInMs), this.#args.callOptions.signal).catch((error: unknown) => {
+        if (!shutdown.hasBegun) throw this.#own?.error ?? error
+      })
+    }
+    if (this.#own !== null) throw this.#own.error
+    return this.#skipped()
+  }
+
+  /** Returns undefined if the holder records nothing, and null if a caller that is waiting got no reply. */
+  async #acquire(): Promise<Lease | JobHeld | undefined | null> {
+    try {
+      return await acquire(this.#deps, this.#window === 0 ? this.#args : { ...this.#args, window: this.#window })
+    } catch (error) {
+      if (error instanceof LeaseHeldError) return error instanceof JobHeldError ? error.job : undefined
+      if (this.#window === 0 || !(isTransient(error) || this.#deps.shutdown.hasBegun)) throw error
+      const { name } = this.#args
+      warnOnce(this.#deps, `window ${this.#window}`, `still waiting for the job ${name}: ${(error as Error).message}`)
+      return null
+    }
+  }
+
+  /** Returns null if the job may be tried again. */
+  async #runAttempt(lease: Lease): Promise<RunOnceResult<T> | null> {
+    const { name, attempts = 1, expectEveryMs, callOptions } = this.#args
+    const grant = Lease.grantOf(lease)
+    const { window = 0, attempt = 1 } = grant.outcomes?.recorded ?? {}
+    this.#window = window
+    if (expectEveryMs !== undefined && grant.outcomes?.recorded === undefined) {
+      const why = grant.outcomes === null ? 'that needs every member on 0.6.0 or later' : 'it has no room for a record'
+      warnOnce(this.#deps, `record of ${name}`, `the cluster cannot tell when ${name} is overdue: ${why}`)
+    }
+    try {
+      return { ran: true, value: await this.#attempt(lease) }
+    } catch (error) {
+      if (window === 0 || attempt >= attempts || callOptions.signal?.aborted || this.#deps.shutdown.hasBegun)
+        throw error
+      this.#own = { error }
+      this.#onRetry(error, attempt)
+      return null
+    } finally {
+      if (grant.outcomes?.isLate) await reportLate(this.#deps, grant)
+    }
+  }
+
+  /** Whether this caller skips the job. Throws if its window has failed. */
+  #isOver(job: JobHeld | undefined | null): boolean {
+    if (job === null) return false
+    if (job === undefined) return true
+    const { state, window, holder, error, message } = job
+    if (state === 'succeeded') this.#failure = null
+    else if (error !== null) this.#failure = { holder: holder!, error, ...(message !== null && { message }) }
+    if (this.#args.attempts === undefined || window === 0) return true
+    this.#window = window
+    if (state !== 'failed') return state === 'succeeded'
+    throw new JobFailedError(this.#args.name, this.#failure, this.#own?.error)
+  }
+
+  #skipped(): RunOnceResult<T> {
+    return { ran: false, value: undefined, ...(this.#failure !== null && { failure: this.#failure }) }
+  }
+}
+
+/** Repeats a release that was sent before the work ended, now with the outcome. Never rejects. */
+async function reportLate(deps: JobDeps, { info, outcomes }: Grant): Promise<void> {
+  const args = { name: info.name, token: info.token, ...outcomes!.forRelease() }
+  await sendRequest(deps, { timeoutMs: DISPOSE_MS }, { operation: LEASE_OPS.release, args, ok: ignore }).catch(
+    (error: unknown) => {
+      if (!(error instanceof LeaseholdError)) throw error
+    },
+  )
+}
+
+/**
+ * Runs the work of a job and logs its outcome. That must precede the end of the work, at which a handover or `close()`
+ * sends the release. Work that returns has succeeded, unless it had lost its lease or outlasted `renewFor`.
+ */
+export async function runAndLog<T>(
+  deps: JobDeps,
+  grant: Grant,
+  signal: AbortSignal,
+  work: () => Promise<T> | T,
+): Promise<T> {
+  const { outcomes } = grant
+  let result: T
+  try {
+    result = await work()
+  } catch (error) {
+    outcomes?.failed(hasTimedOut(signal) ? TIMEOUT : causeOf(error, deps.recordErrorMessages))
+    throw error
+  }
+  grant.expireIfDue()
+  const { reason } = signal
+  const isCutShort = reason instanceof LeaseLostError && (!wasGivenUp(reason) || grant.state.handle === 'closed')
+  if (!isCutShort) outcomes?.succeeded()
+  else outcomes?.failed(hasTimedOut(signal) ? TIMEOUT : causeOf(reason, deps.recordErrorMessages))
+  // Without attempts, a run that ends after `renewFor` but under its lease returns its result.
+  if (isCutShort && outcomes?.recorded?.window) throw reason
+  return result
+}
