@@ -2,6 +2,7 @@
 export const TAGS = [
   { name: 'history', paths: /^\/v1\/(.*history|watch)$/, description: 'The record of every change, and its stream' },
   { name: 'leases', paths: /^\/v1\/leases\b/, description: 'Locks and semaphores with a TTL and a fencing token' },
+  { name: 'jobs', paths: /^\/v1\/jobs\b/, description: 'The outcomes of jobs, leaders and partition groups' },
   { name: 'quotas', paths: /^\/v1\/quotas\b/, description: 'Rate limits, shared or per key' },
   { name: 'pools', paths: /^\/v1\/pools\b/, description: 'Workers and the shuffle shards of tenants' },
   { name: 'cluster', paths: /^\/v1\/cluster\b/, description: 'Status, membership and backups' },
