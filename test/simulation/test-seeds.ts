@@ -13,6 +13,7 @@ const SUBJECTS = {
   changes: 'no member answers from an outdated allowance',
   quarter: "the guide's invoice job bills every token once, under its plan",
   partitions: 'a partition has one owner, counts never mix, the group balances',
+  outcomes: 'failing work shows, moves to a worker that can do it, and is repeated only until it succeeds',
 } as const
 export type Scenario = keyof typeof SUBJECTS
 export const SCENARIOS = Object.keys(SUBJECTS)

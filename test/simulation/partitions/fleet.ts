@@ -11,6 +11,8 @@ export class Fleet {
   readonly cluster: TakeCluster
   /** The options of new workers. */
   release = { count: 1, ttlMs: 10_000 }
+  /** What is happening, for the messages of violations. */
+  event = ''
   readonly #checker: OwnershipChecker
   readonly #workers: Worker[] = []
   readonly #rng: Prng
@@ -60,6 +62,20 @@ export class Fleet {
     await this.expectBalance(0, what)
   }
 
+  /** For `forMs`, no partition other than `except` may go longer than `delayMs` without a successful round. */
+  async expectProgress(forMs: number, delayMs: number, except?: number): Promise<void> {
+    const { scheduler } = this.cluster
+    const fromMs = scheduler.nowMs
+    while (scheduler.nowMs < fromMs + forMs) {
+      await scheduler.sleep(5 * POLL_MS)
+      for (let partition = 0; partition < this.release.count; partition++) {
+        const waitedMs = scheduler.nowMs - Math.max(fromMs, this.#checker.ranMs.get(partition) ?? 0)
+        const what = `partition ${partition} has not run for ${Math.round(waitedMs)} ms`
+        this.#check(partition === except || waitedMs <= delayMs, what)
+      }
+    }
+  }
+
   /** Waits until `problem` returns null. */
   async expectWithin(ms: number, what: string, problem: () => string | null): Promise<void> {
     const { scheduler } = this.cluster
@@ -71,6 +87,8 @@ export class Fleet {
   #check(holds: boolean, what: string): void {
     const describe = ({ name, count, owned, lastError }: Worker): string =>
       `${name} owns ${owned.length} of ${count}; its last error: ${lastError || 'none'}`
-    this.cluster.invariants.check(holds, () => [what, ...this.running.map(describe)].join('\n  '))
+    this.cluster.invariants.check(holds, () =>
+      [`${this.event} ${what}`.trim(), ...this.running.map(describe)].join('\n  '),
+    )
   }
 }

@@ -20,6 +20,8 @@ const describe = ({ worker, partition, count, lease }: Tenure): string =>
 export class OwnershipChecker {
   /** Every tenure so far, by fencing token. */
   readonly tenures = new Map<number, Tenure>()
+  /** When a round of each partition last succeeded. */
+  readonly ranMs = new Map<number, number>()
   readonly #cluster: TakeCluster
 
   constructor(cluster: TakeCluster) {

@@ -5,7 +5,7 @@ import type { Prng } from '../env/prng.js'
 import type { TakeCluster } from '../takes/cluster.js'
 import type { OwnershipChecker, Tenure } from './ownership.js'
 
-const GROUP = 'orders'
+export const GROUP = 'orders'
 export const ROUND_MS_MAX = 300
 const PAUSE_STEP_MS = 20
 const INJECTED = new Error('the work failed')
@@ -28,6 +28,8 @@ export class Worker {
   readonly count: number
   state: 'running' | 'stopping' | 'exited' = 'running'
   workFault: WorkFault | null = null
+  /** Its calls that are running. */
+  calls = 0
   /** The message of the last error that the client reported. */
   lastError = ''
   /** Called once, when the worker first asks which partitions are free. */
@@ -40,6 +42,8 @@ export class Worker {
   readonly #stop = new AbortController()
   #closing: Promise<void> | null = null
   #hasJoined = false
+  /** The tenures whose connection was dropped silently, so that their next call never returns. */
+  #dropped = new Set<Tenure>()
 
   constructor(cluster: TakeCluster, checker: OwnershipChecker, { name, count, ttlMs }: WorkerOptions, rng: Prng) {
     this.name = name
@@ -72,6 +76,10 @@ export class Worker {
   kill(): void {
     this.state = 'exited'
     this.#machine.exit()
+  }
+
+  dropConnections(): void {
+    this.#dropped = new Set(this.owned)
   }
 
   pause(ms: number): void {
@@ -114,6 +122,7 @@ export class Worker {
   async #round(tenure: Tenure): Promise<PartitionDecision> {
     await this.#work(tenure, this.#rng.between(0, ROUND_MS_MAX))
     tenure.ranMs = this.#cluster.scheduler.nowMs
+    this.#checker.ranMs.set(tenure.partition, tenure.ranMs)
     return this.#rng.chance(0.5) ? 'again' : 'idle'
   }
 
@@ -126,9 +135,12 @@ export class Worker {
     if (fails) this.#cluster.count(`work ${fault.kind}`)
     this.#checker.checkCall(tenure)
     tenure.promisedUntilMs = nowMs + tenure.lease.remainingMs() / rate
+    this.calls++
+    if (this.#dropped.has(tenure)) await new Promise(() => {})
     await new Promise<void>((resolve) =>
       eventLoop.after(fails && fault.kind === 'hangs' ? fault.untilMs - nowMs : ms, resolve),
     )
+    this.calls--
     tenure.promisedUntilMs = 0
     if (tenure.lease.lost === 'expired') this.#cluster.count('partition expired under a call')
     if (fails && fault.kind === 'throws') throw INJECTED

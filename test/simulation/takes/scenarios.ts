@@ -2,6 +2,8 @@
 import { ELECTION_TIMEOUT_MS } from '#server/log/index.js'
 import type { EngineName } from '../engines/engine.js'
 import { Prng } from '../env/prng.js'
+import { ATTEMPT_COVERAGE, runAttempts } from '../jobs/attempts.js'
+import { FAILING_WORK_COVERAGE, runFailingWork } from '../partitions/failing-work.js'
 import { PARTITION_COVERAGE, runPartitions } from '../partitions/partitions.js'
 import { QUARTER_COVERAGE, runQuarter } from '../quarter/quarter.js'
 import type { Run, SimulationOptions } from '../simulation.js'
@@ -9,7 +11,7 @@ import { changeCoverage, runChanges } from './changes.js'
 import { type ClusterOptions, TakeCluster } from './cluster.js'
 import { DENIAL_COVERAGE, runDenials } from './denials.js'
 
-export const TAKE_SCENARIOS = ['denials', 'changes', 'quarter', 'partitions'] as const
+export const TAKE_SCENARIOS = ['denials', 'changes', 'quarter', 'partitions', 'outcomes'] as const
 export type TakeScenario = (typeof TAKE_SCENARIOS)[number]
 
 /** From this many seeds on, a scenario must have exercised everything that it lists. */
@@ -53,6 +55,15 @@ const DEFINITIONS: Readonly<Record<TakeScenario, Definition>> = {
     }),
     run: runPartitions,
     coverage: () => PARTITION_COVERAGE,
+  },
+  outcomes: {
+    options: () => ({ sizes: [3], electionTimeoutMs: ELECTION_TIMEOUT_MS.default, isModeled: false }),
+    async run(cluster, rng) {
+      await cluster.start()
+      await runFailingWork(cluster, rng.fork())
+      await runAttempts(cluster, rng.fork())
+    },
+    coverage: () => [...FAILING_WORK_COVERAGE, ...ATTEMPT_COVERAGE],
   },
 }
 
