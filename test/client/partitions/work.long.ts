@@ -54,17 +54,26 @@ testFleet('work may release or hand over its own partition', async (t, fleet) =>
   t.strictSame([fleet.shares, fleet.tenures, fleet.errors], [[2], 4, []])
 })
 
-testFleet('a round that throws is retried with backoff, and keeps its partition', async (t, fleet, cluster) => {
-  await fleet.start(1, { count: 3 }, (partition) => (partition === 1 ? Promise.reject(new Error('poison')) : 'idle'))
-  await cluster.advance(300_000)
-  const { errors } = fleet.workers[0]!
-  t.ok(errors.length > 10 && errors.length < 50, `${errors.length} attempts`)
-  t.strictSame(
-    errors,
-    errors.map(() => ({ message: 'poison', partition: 1 })),
-  )
-  t.strictSame([await fleet.runningDuring(31_000), fleet.tenures], [[0, 1, 2], 3])
-})
+testFleet(
+  'three failed rounds end the tenure, and the next starts afresh after a backoff',
+  async (t, fleet, cluster) => {
+    const log: string[] = []
+    const note = (step: string) => (partition: number) => void (partition === 1 && log.push(step))
+    await fleet.start(1, { count: 3, setup: note('setup'), cleanup: note('cleanup') }, (partition) => {
+      note('round')(partition)
+      return partition === 1 ? Promise.reject(new Error('poison')) : 'idle'
+    })
+    await cluster.advance(300_000)
+    const { errors } = fleet.workers[0]!
+    t.match(log.join(' '), /^(setup round round round cleanup ){10,13}/)
+    t.ok(errors.length < 45, `${errors.length} attempts`)
+    t.strictSame(
+      errors,
+      errors.map(() => ({ message: 'poison', partition: 1 })),
+    )
+    t.strictSame(await fleet.runningDuring(33_000), [0, 1, 2])
+  },
+)
 
 testFleet('a failed setup is retried, and a failed cleanup still releases', async (t, fleet, cluster) => {
   let setups = 0
@@ -185,14 +194,13 @@ for (let slowMs = 2_100; slowMs <= 5_100; slowMs += 200) {
   })
 }
 
-for (const [causes, leaves] of [
-  [['pause', 'timeout'], false],
-  [['timeout', 'pause'], false],
-  [['pause', 'pause'], true],
-  [['timeout', 'timeout'], true],
-  [['pause', 'timeout', 'timeout'], true],
+for (const [causes, absentMs] of [
+  [['pause'], 0],
+  [['timeout'], 0],
+  [['timeout', 'pause'], 15_000],
+  [['timeout', 'timeout', 'timeout'], 60_000],
 ] as const) {
-  testFleet(`a worker ${leaves ? 'leaves' : 'stays'} after: ${causes.join(', ')}`, async (t, fleet, cluster) => {
+  testFleet(`a worker stays out for ${absentMs} ms after: ${causes.join(', ')}`, async (t, fleet, cluster) => {
     const options = { count: 2, ttl: '2s', renewFor: '2s' } as const
     const next: string[] = []
     await fleet.start(1, options, async (_partition, _lease, signal) => {
@@ -203,8 +211,11 @@ for (const [causes, leaves] of [
     })
     await fleet.start(1, options)
     next.push(...causes)
-    await cluster.advance(25_000)
-    t.strictSame([next, fleet.shares], [[], leaves ? [0, 2] : [1, 1]])
+    while (next.length > 0) await cluster.advance(100)
+    await cluster.advance(Math.max(absentMs, 3_500))
+    t.equal(fleet.shares[0], 0)
+    await cluster.advance(6_000)
+    t.strictSame(fleet.shares, [1, 1])
   })
 }
 
@@ -292,6 +303,7 @@ claim('invalid arguments are rejected before any request', async (t, cluster) =>
     [undefined, /^count must be/],
     [{ count: 1, ttl: 5 }, /^ttl/],
     [{ count: 1, renewFor: 0 }, /^renewFor/],
+    [{ count: 1, concurrency: 0 }, /^concurrency must be/],
     [{ count: 1, cleanUp() {} }, /did you mean cleanup/],
     [{ count: 1, setup: 'load' }, /^setup must be a function/],
     [{ count: 1, signal: new AbortController() }, /^signal must be an AbortSignal/],

@@ -27,9 +27,9 @@ export interface Worker extends Program {
 
 export class Outbox {
   readonly db: Connection
+  readonly url: string
   readonly #t: Test
   readonly #database: Database
-  readonly #url: string
   #workers = 0
   #amount = 0
 
@@ -37,7 +37,7 @@ export class Outbox {
     this.#t = t
     this.#database = database
     this.db = db
-    this.#url = url
+    this.url = url
   }
 
   static async create(t: Test): Promise<Outbox> {
@@ -47,6 +47,10 @@ export class Outbox {
     t.teardown(() => db.close())
     await db.run(sourceOf(GUIDE, 'sql') + EFFECTS)
     return new Outbox(t, database, db, cluster.url(leader))
+  }
+
+  connect(): Promise<Connection> {
+    return this.#database.connect()
   }
 
   /** Inserts rows, each with its own amount, while `scenario` runs. */
@@ -70,8 +74,8 @@ export class Outbox {
     }
   }
 
-  /** Changes only the count and two timeouts of the guide's program. */
-  async start(language: Language, count: number): Promise<Worker> {
+  /** Changes only the count of the guide's program, and by default two timeouts. */
+  async start(language: Language, count: number, timeouts: 'short' | 'as printed' = 'short'): Promise<Worker> {
     const name = `${language}_${++this.#workers}`
     await this.db.run(`CREATE USER ${name} SUPERUSER`)
     const { path } = this.#database
@@ -80,11 +84,10 @@ export class Outbox {
       python: `postgresql+pg8000://${name}@/postgres?unix_sock=${path}/.s.PGSQL.5432`,
     }[language]
     const source = sourceOf(GUIDE, language, {
-      ...SHORT_TTL[language],
-      "'5s'": "'2s'",
+      ...(timeouts === 'short' && { ...SHORT_TTL[language], "'5s'": "'2s'" }),
       'COUNT = 8': `COUNT = ${count}`,
     })
-    return { name, ...startProgram(this.#t, language, source, { DATABASE_URL, LEASEHOLD_URL: this.#url }) }
+    return { name, ...startProgram(this.#t, language, source, { DATABASE_URL, LEASEHOLD_URL: this.url }) }
   }
 
   /** Inserts a row, and runs `fault` while the worker has an uncommitted effect. */

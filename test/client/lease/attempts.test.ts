@@ -1,0 +1,156 @@
+/** `runOnce()` with `attempts`, and what a skipped caller learns without. */
+import { once } from 'node:events'
+import { type Client, JobFailedError, type LeaseWork, type RunOnceOptions } from '@leasehold/client'
+import type { TestCluster } from '@leasehold/client/testing'
+import { claim, failure } from '../support/assertions.js'
+
+const OPTIONS: RunOnceOptions = { atLeast: '10m', attempts: 3 }
+const SKIPPED = { ran: false, value: undefined }
+const BROKEN = Object.assign(new TypeError('password hunter2 was rejected'), { code: '28P01' })
+
+const sleep = (cluster: TestCluster, ms: number): Promise<void> =>
+  new Promise((resolve) => cluster.machine().after(ms, resolve))
+const fail = (): Promise<never> => Promise.reject(BROKEN)
+
+/** Calls in order of the holders' names, and logs who runs. A rejection is its result. */
+function callers(cluster: TestCluster, options = OPTIONS) {
+  const runs: string[] = []
+  const clients = new Map<string, Client>()
+  const call = (holder: string, work: LeaseWork<unknown>, more: Partial<RunOnceOptions> = {}): Promise<unknown> => {
+    const client = cluster.client({ holder })
+    clients.set(holder, client)
+    const logged: LeaseWork<unknown> = (lease, signal) => runs.push(holder) && work(lease, signal)
+    return client.runOnce('job', { ...options, ...more }, logged).catch((error: unknown) => error)
+  }
+  return { runs, clients, call }
+}
+
+for (const [recordErrorMessages, message] of [
+  [false, {}],
+  [true, { message: BROKEN.message }],
+] as const) {
+  claim(
+    `without attempts, a skipped caller learns of a failure; messages: ${recordErrorMessages}`,
+    async (t, cluster) => {
+      const client = cluster.client({ holder: 'a', recordErrorMessages })
+      t.equal(await cluster.until(failure(client.runOnce('job', { atLeast: '1m' }, fail))), BROKEN)
+      const result = await cluster.until(cluster.client().runOnce('job', { atLeast: '1m' }, () => {}))
+      t.strictSame(result, { ...SKIPPED, failure: { holder: 'a', error: 'TypeError 28P01', ...message } })
+    },
+  )
+}
+
+claim('another holder repeats a failed run, and its success skips everyone', async (t, cluster) => {
+  const { runs, call } = callers(cluster)
+  const first = call('broken', () => sleep(cluster, 60_000).then(fail))
+  await cluster.advance(100)
+  const results = await cluster.until(Promise.all([first, call('healthy', () => 'report')]))
+  t.strictSame(
+    [runs, results],
+    [
+      ['broken', 'healthy'],
+      [SKIPPED, { ran: true, value: 'report' }],
+    ],
+  )
+  t.strictSame(await cluster.until(call('late', fail), 1_000), SKIPPED)
+  await cluster.advance(600_000)
+  t.match(await cluster.until(call('next', () => {})), { ran: true })
+})
+
+claim('a run whose holder dies is repeated after one TTL, not after atLeast', async (t, cluster) => {
+  const { clients, call } = callers(cluster)
+  void call('dies', () => new Promise(() => {}))
+  await cluster.advance(100)
+  const second = call('healthy', () => {})
+  void clients.get('dies')!.close()
+  t.match(await cluster.until(second, 14_000), { ran: true })
+})
+
+for (const attempts of [1, 3, 100]) {
+  claim(`a lone caller runs ${attempts} times, and every caller then throws`, async (t, cluster) => {
+    const { runs, call } = callers(cluster, { atLeast: '1d', attempts })
+    t.equal(await cluster.until(call('a', fail), 4_000_000), BROKEN)
+    const late = await cluster.until(call('b', () => {}))
+    t.ok(late instanceof JobFailedError)
+    t.match(late, { code: 'JOB_FAILED', retryable: false, failure: { holder: 'a', error: 'TypeError 28P01' } })
+    t.equal(runs.length, attempts)
+  })
+}
+
+claim('a waiter does not run the job again after a run that outlasts atLeast', async (t, cluster) => {
+  const { runs, call } = callers(cluster, { atLeast: 0, attempts: 3 })
+  const first = call('slow', () => sleep(cluster, 30_000))
+  await cluster.advance(100)
+  const results = await cluster.until(Promise.all([first, call('waiter', () => {})]))
+  t.strictSame([runs, results[1]], [['slow'], SKIPPED])
+})
+
+claim('a caller without attempts is skipped between the attempts', async (t, cluster) => {
+  const { runs, call } = callers(cluster, { atLeast: 0, attempts: 2 })
+  const first = call('a', fail)
+  await cluster.advance(3_000)
+  t.match(await cluster.until(call('b', () => {}, { attempts: undefined })), { ran: false, failure: { holder: 'a' } })
+  t.equal(await cluster.until(cluster.client().tryAcquire('job')), null)
+  await cluster.until(first)
+  t.strictSame(runs, ['a', 'a'])
+})
+
+claim('a revocation ends the retries, and allows a new window', async (t, cluster) => {
+  const { runs, call } = callers(cluster)
+  const first = call('a', (_lease, signal) => once(signal, 'abort'))
+  await cluster.advance(100)
+  const second = call('b', () => {})
+  await cluster.advance(100)
+  await cluster.until(cluster.client().revoke('job'))
+  t.match(await cluster.until(Promise.all([first, second])), [{ code: 'JOB_FAILED' }, { code: 'JOB_FAILED' }])
+  await cluster.until(call('c', () => {}))
+  t.strictSame(runs, ['a', 'c'])
+})
+
+claim('a run that gives up when renewFor has passed is repeated', async (t, cluster) => {
+  const { runs, call } = callers(cluster, { ...OPTIONS, attempts: 2, renewFor: '1s' })
+  t.match(await cluster.until(call('a', (_lease, signal) => once(signal, 'abort'))), { code: 'LEASE_LOST' })
+  t.match([runs, await cluster.until(call('b', fail))], [['a', 'a'], { failure: { error: 'timeout' } }])
+})
+
+claim('a waiting caller ends with its signal, and is skipped by a shutdown', async (t, cluster) => {
+  const { runs, clients, call } = callers(cluster)
+  const first = call('a', () => sleep(cluster, 60_000))
+  await cluster.advance(100)
+  const stop = new AbortController()
+  const waiting = [call('b', fail, { signal: stop.signal }), call('c', fail)]
+  await cluster.advance(10_000)
+  stop.abort()
+  void clients.get('c')!.close({ drain: '25s' })
+  t.match(await cluster.until(Promise.all(waiting), 500), [{ code: 'ABORTED' }, { ran: false }])
+  await cluster.until(first)
+  t.strictSame(runs, ['a'])
+})
+
+claim('a waiting caller outlasts an outage', async (t, cluster) => {
+  const { call } = callers(cluster, { ...OPTIONS, ttl: '5m' })
+  const first = call('a', () => sleep(cluster, 100_000))
+  await cluster.advance(100)
+  const second = call('b', fail)
+  await cluster.advance(1_000)
+  cluster.partition()
+  await cluster.advance(60_000)
+  cluster.heal()
+  t.match(await cluster.until(Promise.all([first, second])), [{ ran: true }, { ran: false }])
+})
+
+claim('work that releases its own lease still reports its outcome', async (t, cluster) => {
+  const { runs, call } = callers(cluster)
+  t.match(await cluster.until(call('a', (lease) => lease.release())), { ran: true })
+  t.strictSame([await cluster.until(call('b', fail)), runs], [SKIPPED, ['a']])
+})
+
+claim('invalid options are rejected before any request', async (t, cluster) => {
+  const client = cluster.client()
+  for (const [options, message] of [
+    ...[0, 101, 1.5, '3'].map((attempts) => [{ attempts }, /^attempts must be/] as const),
+    ...[0, 999, '401d', 'daily'].map((expectEvery) => [{ expectEvery }, /^expectEvery/] as const),
+  ])
+    t.match(await failure(client.runOnce('job', { atLeast: '1m', ...options } as never, fail)), { message })
+  t.equal(client.stats().requests, 0)
+})
