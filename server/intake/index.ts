@@ -34,7 +34,7 @@ export {
 } from './client-memory.js'
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
 export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './intake.js'
-export { listJobs, readableJobs } from './job-pages.js'
+export { listJobs } from './job-pages.js'
 export type { SearchQuery } from './lease-searches.js'
 export { INTAKE_LIMITS } from './limits.js'
 export { listLeases, listPools, listQuotas } from './name-pages.js'

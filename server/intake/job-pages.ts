@@ -16,19 +16,20 @@ type Position = Pick<JobView, 'status' | 'name'>
 const compare = (a: Position, b: Position): number =>
   JOB_STATUSES.indexOf(a.status) - JOB_STATUSES.indexOf(b.status) || Number(a.name > b.name) - Number(a.name < b.name)
 
-/** Every one under `prefix` that the caller may read, by status and then by name. */
-export function readableJobs(state: AppliedState, auth: AuthContext, prefix: string, wallMs: number): JobView[] {
-  return [...auth.rights.within('lease:read', prefix)].flatMap((allowed) => state.jobs(allowed, wallMs)).sort(compare)
-}
-
 /** Throws ProtocolError: FORBIDDEN if the caller may read no name under the prefix, or INVALID_ARGUMENT. */
 export function listJobs(state: AppliedState, auth: AuthContext, query: JobsQuery, wallMs: number) {
   const { prefix, status, limit } = query
   auth.authorizeAny(['lease:read'], prefix)
   const after = query.after === undefined ? null : parseCursor(query.after)
-  const found = readableJobs(state, auth, prefix, wallMs).filter(
-    (job) => (status === undefined || job.status === status) && (after === null || compare(job, after) > 0),
-  )
+  // Names arrive in order, so only the first of each status can be on the page. One more shows that there is a next page.
+  const byStatus = new Map(JOB_STATUSES.map((one) => [one, [] as JobView[]]))
+  for (const allowed of auth.rights.within('lease:read', prefix))
+    for (const job of state.jobs(allowed, wallMs)) {
+      const rows = byStatus.get(job.status)!
+      if (rows.length > limit || (status !== undefined && job.status !== status)) continue
+      if (after === null || compare(job, after) > 0) rows.push(job)
+    }
+  const found = [...byStatus.values()].flat()
   const last = found.length > limit ? found[limit - 1]! : null
   return { rows: found.slice(0, limit), next: last && `${last.status}:${last.name}` }
 }

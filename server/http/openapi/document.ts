@@ -6,6 +6,8 @@ import * as access from '../schemas/access.js'
 import * as assignments from '../schemas/assignments.js'
 import * as common from '../schemas/common.js'
 import { Headers } from '../schemas/common.js'
+import * as jobs from '../schemas/jobs.js'
+import * as leaseReads from '../schemas/lease-reads.js'
 import * as pool from '../schemas/pool.js'
 import * as quota from '../schemas/quota.js'
 import { TAGS, tagOf } from './tags.js'
@@ -163,7 +165,9 @@ class Components {
   /** Only those that the document refers to. */
   readonly schemas: Record<string, object> = {}
   readonly #names = new Map<unknown, string>(
-    [access, assignments, common, pool, quota].flatMap(Object.entries).map(([name, schema]) => [schema, name]),
+    [access, assignments, common, jobs, leaseReads, pool, quota]
+      .flatMap(Object.entries)
+      .map(([name, schema]) => [schema, name]),
   )
   readonly #sources = new Map<string, Schema>()
 

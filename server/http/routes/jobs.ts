@@ -1,6 +1,6 @@
 /** Routes of outcome records: listing, reading and deleting jobs, and the two that only partition workers use. */
 
-import { checkName, checkPrefix, LIMITS, OP, OPERATIONS } from '@leasehold/protocol'
+import { checkName, checkPrefix, LIMITS, OP, OPERATIONS, OUTCOME_FORMAT } from '@leasehold/protocol'
 import { listJobs } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { jobBody, jobSummaryBody } from '../dispatch/job-bodies.js'
@@ -12,6 +12,13 @@ import { BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas
 import { Backoff, BackoffQuery, HangBody, HangReported, Job, JobDeleted, JobPage, JobsQuery } from '../schemas/jobs.js'
 
 const WRITE_ERRORS = [...BODY_ERRORS, 'NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const
+
+const recordsOutcomes = ({ replica }: Context): boolean => replica.state.format >= OUTCOME_FORMAT
+
+function notFoundDetail(context: Context, name: string): string {
+  const why = `: the cluster records none before format ${OUTCOME_FORMAT}; finish its upgrade`
+  return `no outcomes are recorded for ${name}${recordsOutcomes(context) ? '' : why}`
+}
 
 export function jobRoutes(app: App, context: Context): void {
   app.get(
@@ -32,7 +39,8 @@ export function jobRoutes(app: App, context: Context): void {
       const { rows, next } = await readState(context, request, () =>
         listJobs(context.replica.state, request.span.auth, query, context.clock.wallMs()),
       )
-      return sendOk(request, reply, { jobs: rows.map(jobSummaryBody), next })
+      const page = { jobs: rows.map(jobSummaryBody), next }
+      return sendOk(request, reply, recordsOutcomes(context) ? page : { ...page, upgradePending: true as const })
     },
   )
   app.get(
@@ -50,7 +58,7 @@ export function jobRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const job = await readState(context, request, () => context.replica.state.job(name, context.clock.wallMs()))
-      if (job === null) return sendProblem(request, reply, 'JOB_NOT_FOUND', `no outcomes are recorded for ${name}`)
+      if (job === null) return sendProblem(request, reply, 'JOB_NOT_FOUND', notFoundDetail(context, name))
       return sendOk(request, reply, jobBody(job))
     },
   )

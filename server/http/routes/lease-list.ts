@@ -7,7 +7,8 @@ import { leaseBody } from '../dispatch/lease-bodies.js'
 import { readState } from '../dispatch/read.js'
 import { sendOk } from '../request/content-negotiation.js'
 import type { Body } from '../schemas/bodies.js'
-import { LeasePage, LeasesQuery, responses } from '../schemas/common.js'
+import { responses } from '../schemas/common.js'
+import { LeasePage, LeasesQuery } from '../schemas/lease-reads.js'
 
 /** In an order other than by name, a cursor is the order, the last lease's rank in it, and its name. */
 const CURSOR = /^([a-z]+):(-?\d{1,16}):(.+)$/

@@ -3,6 +3,7 @@
 import { checkName, LIMITS, OP, OPERATIONS, ProtocolError } from '@leasehold/protocol'
 import { notHeldDetail, readLease } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
+import { jobSummaryBody } from '../dispatch/job-bodies.js'
 import { leaseBody, waitersBody } from '../dispatch/lease-bodies.js'
 import { execute, parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
@@ -18,7 +19,6 @@ import {
   Headers,
   HolderQuery,
   IdempotentHeaders,
-  Lease,
   NameParams,
   NoQuery,
   Offered,
@@ -28,9 +28,8 @@ import {
   TokenBody,
   TransferBody,
   Transferred,
-  Waiters,
-  WaitersQuery,
 } from '../schemas/common.js'
+import { Lease, Waiters, WaitersQuery } from '../schemas/lease-reads.js'
 import { leaseListRoute } from './lease-list.js'
 
 const WRITE_ERRORS = [...BODY_ERRORS, 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
@@ -188,6 +187,7 @@ function readRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'getLease',
         summary: 'Get a lease and its holders',
+        description: 'Without `token`, the response has `job` if outcomes are recorded for the name.',
         params: NameParams,
         querystring: HolderQuery,
         response: responses({ 200: Lease }, ['LEASE_NOT_FOUND', 'NO_QUORUM']),
@@ -199,7 +199,11 @@ function readRoutes(app: App, context: Context): void {
       const lease = await readState(context, request, () => {
         const { state } = context.replica
         const view = readLease(state, name, token)
-        return view && leaseBody(state, view)
+        if (view === null) return null
+        const body = leaseBody(state, view)
+        // Holders poll for their own token, which must not cost a pass over all slots.
+        const job = token === undefined ? state.job(name, context.clock.wallMs()) : null
+        return job === null ? body : { ...body, job: jobSummaryBody(job) }
       })
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', notHeldDetail(name, token))
       return sendOk(request, reply, lease)

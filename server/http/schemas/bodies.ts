@@ -5,6 +5,7 @@ import type * as activity from './activity.js'
 import type * as assignments from './assignments.js'
 import type * as common from './common.js'
 import type * as jobs from './jobs.js'
+import type * as leaseReads from './lease-reads.js'
 import type * as pool from './pool.js'
 import type * as quota from './quota.js'
 
@@ -13,6 +14,7 @@ type Exports = typeof access &
   typeof assignments &
   typeof common &
   typeof jobs &
+  typeof leaseReads &
   typeof pool &
   typeof quota
 type DeepReadonly<T> = { readonly [Key in keyof T]: DeepReadonly<T[Key]> }

@@ -1,5 +1,5 @@
 /**
- * Shared schemas, and those for leases, history and the cluster. They both validate requests and generate
+ * Shared schemas, and those for lease writes, history and the cluster. They both validate requests and generate
  * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
 import {
@@ -12,7 +12,6 @@ import {
   EVENT_TYPES,
   type EventCause,
   GRANTED,
-  HOLDER_VIEW,
   JOB_HELD,
   LEASE_OPS,
   LEASE_VIEW,
@@ -147,54 +146,6 @@ export const Transferred = Type.Object({
   replayed: Replayed,
 })
 export const Revoked = Type.Object({ revoked: Type.Literal(true), token: Token, replayed: Replayed })
-const Since = (what: string) =>
-  Type.Optional(
-    Type.String({ description: `${what}, in ISO 8601 by the leader's clock. Absent if it was before format 5` }),
-  )
-const HeldSince = Since('When the lease was granted or offered to this holder')
-export const Lease = Type.Object({
-  ...omit(view, 'slot', 'slots', 'holderCount', 'others'),
-  holders: Type.Array(Type.Object({ ...responseProperties(HOLDER_VIEW.fields), heldSince: HeldSince }), {
-    description: `Oldest first: up to ${LIMITS.holdersPerReadMax}, or one in a listing. The fields above describe the first`,
-  }),
-  holderCount: view.holderCount,
-  heldSince: HeldSince,
-  waitingSince: Since('If the lease has waiters, when the longest wait began'),
-  match: Type.Optional(
-    Type.Object(
-      { holder: Name, waiting: Type.Boolean({ description: 'Whether it is a waiter' }) },
-      { description: 'In a search by holder: the oldest holder that matches, or else the first such waiter' },
-    ),
-  ),
-})
-export const LeasesQuery = Exact({
-  prefix: Prefix,
-  holder: Type.Optional(Type.String({ description: 'Only leases with a holder or waiter whose name has this prefix' })),
-  waiting: Type.Optional(Enum(['true', 'false'], 'If true, only leases with waiters')),
-  order: Type.Optional(
-    Enum(['name', 'waiters', 'age', 'wait'], 'By name (default), most waiters, oldest grant, or longest wait'),
-  ),
-  after: Type.Optional(Type.String({ description: "Continue after a page's `next`, or in name order after any name" })),
-  limit: Limit,
-})
-export const LeasePage = Type.Object({ leases: Type.Array(Lease), next: Next })
-export const WaitersQuery = Exact({ limit: Limit })
-export const Waiters = Type.Object({
-  waiters: Type.Array(
-    Type.Object({
-      holder: Name,
-      priority: Type.Integer(),
-      slots: view.slots,
-      ttlMs: Ttl,
-      remainingMs: Ms('Time until the wait ends without a grant; with waitForever, always 1 hour'),
-      connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
-      meta: view.meta,
-      waitingSince: Since('When the first attempt of the acquire was queued'),
-    }),
-    { description: 'In the order of service: by priority, then by arrival' },
-  ),
-  count: Count('Length of the whole queue'),
-})
 
 const Outcome = Type.Object(
   {

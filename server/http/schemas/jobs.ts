@@ -81,7 +81,13 @@ export const JobsQuery = Exact({
   after: Type.Optional(Type.String({ description: "Continue after a page's `next`" })),
   limit: Limit,
 })
-export const JobPage = Type.Object({ jobs: Type.Array(JobSummary), next: schemaOf(NEXT) })
+export const JobPage = Type.Object({
+  jobs: Type.Array(JobSummary),
+  next: schemaOf(NEXT),
+  upgradePending: Type.Optional(
+    Type.Literal(true, { description: 'Present before format 7, when the cluster records no outcomes' }),
+  ),
+})
 export const JobDeleted = Type.Object(responseProperties(OUTCOME_OPS.jobDelete.reply.fields))
 
 export const BackoffQuery = Exact(requestProperties(omit(OUTCOME_OPS.backoff.fields, 'name')))

@@ -1,0 +1,58 @@
+/** The schemas of reading and listing leases and their waiters. */
+import { HOLDER_VIEW, LEASE_VIEW, LIMITS, PREFIX } from '@leasehold/protocol'
+import * as Type from 'typebox'
+import { Count, Enum, Exact, Limit, Ms, Name, Next, Ttl } from './common.js'
+import { omit, responseProperties, schemaOf } from './declared.js'
+import { JobSummary } from './jobs.js'
+
+const view = responseProperties(LEASE_VIEW.fields)
+
+const Since = (what: string) =>
+  Type.Optional(
+    Type.String({ description: `${what}, in ISO 8601 by the leader's clock. Absent if it was before format 5` }),
+  )
+const HeldSince = Since('When the lease was granted or offered to this holder')
+export const Lease = Type.Object({
+  ...omit(view, 'slot', 'slots', 'holderCount', 'others'),
+  holders: Type.Array(Type.Object({ ...responseProperties(HOLDER_VIEW.fields), heldSince: HeldSince }), {
+    description: `Oldest first: up to ${LIMITS.holdersPerReadMax}, or one in a listing. The fields above describe the first`,
+  }),
+  holderCount: view.holderCount,
+  heldSince: HeldSince,
+  waitingSince: Since('If the lease has waiters, when the longest wait began'),
+  match: Type.Optional(
+    Type.Object(
+      { holder: Name, waiting: Type.Boolean({ description: 'Whether it is a waiter' }) },
+      { description: 'In a search by holder: the oldest holder that matches, or else the first such waiter' },
+    ),
+  ),
+  job: Type.Optional(JobSummary),
+})
+export const LeasesQuery = Exact({
+  prefix: Type.Optional(schemaOf(PREFIX)),
+  holder: Type.Optional(Type.String({ description: 'Only leases with a holder or waiter whose name has this prefix' })),
+  waiting: Type.Optional(Enum(['true', 'false'], 'If true, only leases with waiters')),
+  order: Type.Optional(
+    Enum(['name', 'waiters', 'age', 'wait'], 'By name (default), most waiters, oldest grant, or longest wait'),
+  ),
+  after: Type.Optional(Type.String({ description: "Continue after a page's `next`, or in name order after any name" })),
+  limit: Limit,
+})
+export const LeasePage = Type.Object({ leases: Type.Array(Lease), next: Next })
+export const WaitersQuery = Exact({ limit: Limit })
+export const Waiters = Type.Object({
+  waiters: Type.Array(
+    Type.Object({
+      holder: Name,
+      priority: Type.Integer(),
+      slots: view.slots,
+      ttlMs: Ttl,
+      remainingMs: Ms('Time until the wait ends without a grant; with waitForever, always 1 hour'),
+      connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
+      meta: view.meta,
+      waitingSince: Since('When the first attempt of the acquire was queued'),
+    }),
+    { description: 'In the order of service: by priority, then by arrival' },
+  ),
+  count: Count('Length of the whole queue'),
+})
