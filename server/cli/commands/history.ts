@@ -71,7 +71,7 @@ export const history = command({
     'Lists changes oldest first. Without NAME, covers all names. A time without a date means its latest occurrence.',
     'Elections and membership changes (the group cluster) are listed too, except with NAME, --prefix, --principal or --holder. They require cluster:read, and count toward --limit or appear in --json only with --type.',
     '--json prints one page as the server returns it, or one change per line with --all, --tail, --type, --principal, --holder, --since or --until.',
-    '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1. It does not verify the details of resets, grants, plans, anchors and deletes.',
+    '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1. It does not verify the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)

@@ -9,6 +9,7 @@ import { clusterCommands } from './cluster.js'
 import { completion } from './completion.js'
 import { dev } from './dev/dev.js'
 import { history } from './history.js'
+import { jobCommands } from './jobs/commands.js'
 import { leaseCommands } from './lease.js'
 import { poolCommands } from './pool/changes.js'
 import { quotaCommands } from './quota/changes.js'
@@ -25,6 +26,7 @@ export const commands: readonly Command[] = [
   dev,
   run,
   ...leaseCommands,
+  ...jobCommands,
   watch,
   ...quotaCommands,
   ...poolCommands,

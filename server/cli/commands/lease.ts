@@ -7,6 +7,7 @@ import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client
 import { type Command, command, type Io } from '../framework/command.js'
 import { parseWait } from '../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, table } from '../io/output.js'
+import { describeOutcome } from './jobs/format.js'
 import { acquireLease } from './lease-acquire.js'
 import { formatSince, listLeases, listWaiters } from './lease-lists.js'
 import { describeSpread } from './lease-spread.js'
@@ -156,6 +157,9 @@ const get = command({
   summary: 'show a lease and its holders',
   operands: [NAME],
   flags: { token: holderFlag, ...clientFlags },
+  notes: [
+    'For a job, a leader or a partition group, it also shows the status and the last outcomes, unless --token is set.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
     const path = holderPath(name, settings.token)
     const response = await connect(settings, io).request<Body<'Lease'>>({ method: 'GET', path })
@@ -194,6 +198,7 @@ function describeHolders({ body: lease, dateMs }: ApiResponse<Body<'Lease'>>, co
     ['holders', `${holderCount}${shown}`],
     ['waiters', String(waiters)],
     ...since('waiting since', lease.waitingSince, dateMs),
+    ...(lease.job === undefined ? [] : describeOutcome(lease.job, dateMs)),
   ]
   const rows = holders.map(({ slot, slots, holder, token, remainingMs, heldSince, state, meta }) =>
     [slot, slots, holder, token, formatDuration(remainingMs), formatSince(heldSince, dateMs), state, meta ?? ''].map(
@@ -218,5 +223,6 @@ function describeLease({ body: lease, dateMs }: ApiResponse<AnyOf<'Granted' | 'L
   if (lease.waiters !== undefined) entries.push(['waiters', String(lease.waiters)])
   entries.push(...since('waiting since', lease.waitingSince, dateMs))
   if (lease.meta) entries.push(['meta', lease.meta])
+  if (lease.job !== undefined) entries.push(...describeOutcome(lease.job, dateMs))
   return entries
 }

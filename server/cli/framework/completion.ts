@@ -106,6 +106,7 @@ async function completeOperand(
   if (operand === 'ROLE') return fetchNames('/v1/access/roles', 'roles', before, io)
   if (format !== 'name' || operand === 'PRINCIPAL') return []
   if (operand === 'WORKER') return fetchNames(poolPath(first, 'workers'), 'workers', before, io)
+  if (name.startsWith('jobs ')) return fetchNames('/v1/jobs', 'jobs', before, io)
   const plural = ['quotas', 'pools'].find((noun) => name.startsWith(`${noun.slice(0, -1)} `)) ?? 'leases'
   return fetchNames(`/v1/${plural}`, plural, before, io)
 }
@@ -136,9 +137,9 @@ async function fetchNames(
     const { body } = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
     if (field === 'plans') return Object.keys(body.plans ?? {}).map((plan) => [plan, ''])
     const rows = body[field] as readonly Partial<Record<string, string>>[]
-    return rows.map(({ name, id, holder, role, zone, principal }) => [
+    return rows.map(({ name, id, holder, role, zone, principal, status }) => [
       name ?? id ?? '',
-      holder ?? role ?? zone ?? principal ?? '',
+      holder ?? role ?? zone ?? principal ?? status ?? '',
     ])
   } catch {
     return []

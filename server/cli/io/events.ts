@@ -5,6 +5,7 @@ import {
   type EventType,
   isOfKeptGrant,
   type QuotaChange,
+  type RunOutcome,
   settingChangeText,
 } from '@leasehold/protocol'
 import type { Body } from '../api/bodies.js'
@@ -29,21 +30,29 @@ export function eventCells(event: EventBody): string[] {
     return [event.at, event.type, event.name, keyText(event.holder || '-'), token, why]
   }
   const why = event.type === 'revoked' ? `by ${event.principal}` : whyOf(event)
-  return [event.at, event.type, event.name, event.holder, String(event.token), why]
+  const outcome = event.outcome ? `; ${describeOutcome(event.outcome)}` : ''
+  return [event.at, event.type, event.name, event.holder, String(event.token), why + outcome]
 }
 
 /**
  * Like `eventCells`, with the principal in its own cell, because holder names are not authenticated. Changed settings
- * follow it, so that a long list does not widen a column.
+ * and outcomes follow it, so that a long text does not widen a column.
  */
 export function cellsWithPrincipal(event: EventBody): string[] {
   const why = event.change ? describeChange(event.change) : whyOf(event)
   const settings = event.settings ? [describeSettings(event.settings)] : []
-  return [...eventCells(event).slice(0, -1), why, event.principal, ...settings]
+  const outcome = event.outcome ? [describeOutcome(event.outcome)] : []
+  return [...eventCells(event).slice(0, -1), why, event.principal, ...settings, ...outcome]
 }
 
-const whyOf = (event: EventBody): string =>
-  isOfKeptGrant(event) ? 'kept-after-release' : (event.reason ?? event.cause)
+/** A kept grant follows a release or an expired attempt, and ends on time or for a retry. Its events do not say which. */
+function whyOf(event: EventBody): string {
+  if (!isOfKeptGrant(event)) return event.reason ?? event.cause
+  return event.type === 'granted' ? 'kept-after-run' : 'no-longer-kept'
+}
+
+const describeOutcome = ({ result, error }: RunOutcome): string =>
+  `work ${result}${error === undefined ? '' : `: ${keyText(error)}`}`
 
 const describeSettings = ({ changes, omitted }: ChangedSettings): string =>
   changes.map(settingChangeText).join(', ') + (omitted > 0 ? `, and ${counted(omitted, 'more change')}` : '')

@@ -1,0 +1,101 @@
+/** `leasehold jobs ...`: list, inspect and delete the recorded outcomes of jobs, leaders and partition groups. */
+import { OUTCOME_FORMAT } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
+import { list, listFlags } from '../../api/pagination.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { CliError, type Command, command, EXIT } from '../../framework/command.js'
+import { formatPairs, jsonLine, table } from '../../io/output.js'
+import { describeJob, JOB_HEAD, jobCells, slotCells, slotHead } from './format.js'
+
+const NAME = { name: 'NAME', format: 'name' } as const
+const NOT_RECORDING = `the cluster records no outcomes before format ${OUTCOME_FORMAT}: upgrade every member, and run none with --hold-format`
+const NONE = 'no outcomes are recorded: runOnce, lead, partitions and "leasehold run" record them from version 0.6.0'
+
+const jobPath = (name: string): string => `/v1/jobs/${encodeURIComponent(name)}`
+
+function explainOlderMember(error: unknown): never {
+  if (!(error instanceof CliError) || error.body?.code !== 'ROUTE_NOT_FOUND') throw error
+  const message = 'this member is too old to record outcomes: upgrade every member to 0.6.0 or later (ROUTE_NOT_FOUND)'
+  throw new CliError(error.exitCode, message, error.body)
+}
+
+const { prefix, ...pageFlags } = listFlags
+
+const listJobs = command({
+  name: 'jobs',
+  alias: 'jobs list',
+  summary: 'list jobs, leaders and partition groups with their last outcomes',
+  operands: [],
+  flags: {
+    prefix,
+    status: {
+      type: 'string',
+      choices: ['failing', 'overdue', 'unowned', 'ok'],
+      value: 'STATUS',
+      help: 'list only those with this status',
+    },
+    ...pageFlags,
+    after: { type: 'string', value: 'CURSOR', help: 'start after this cursor, to continue from a previous page' },
+  },
+  notes: [
+    'Failing ones come first, then overdue and unowned ones. HOLDER is who runs it now, with the number of others, as in web-1+2.',
+    '"leasehold jobs get NAME" shows the details of one, and "leasehold jobs delete NAME" removes one that is retired.',
+  ],
+  run({ settings, io }) {
+    const { status } = settings
+    const isFiltered = Boolean(status ?? settings.prefix)
+    return list<Body<'JobSummary'>>(
+      {
+        path: '/v1/jobs',
+        field: 'jobs',
+        filters: status === undefined ? {} : { status },
+        head: JOB_HEAD,
+        cells: jobCells,
+        whyEmpty: ({ upgradePending }) => (upgradePending ? NOT_RECORDING : isFiltered || settings.json ? null : NONE),
+      },
+      settings,
+      io,
+    ).catch(explainOlderMember)
+  },
+})
+
+const getJob = command({
+  name: 'jobs get',
+  summary: 'show the outcomes of a job, a leader or a partition group',
+  operands: [NAME],
+  flags: clientFlags,
+  notes: ['Each partition or slot that has run has a row: failing ones first, then partitions without a holder.'],
+  async run({ settings, operands: [name = ''], io }) {
+    const response = await connect(settings, io)
+      .request<Body<'Job'>>({ method: 'GET', path: jobPath(name) })
+      .catch(explainOlderMember)
+    if (settings.json) return void io.out(jsonLine(response))
+    const { body: job, dateMs } = response
+    await io.out(formatPairs(describeJob(job, dateMs), io.color))
+    if (job.kind !== 'group' && job.slotCount === 1) return
+    const rank = ({ failing, holder }: Body<'Job'>['slots'][number]) =>
+      failing ? 0 : holder === null && job.kind === 'group' ? 1 : 2
+    const rows = [...job.slots].sort((a, b) => rank(a) - rank(b)).map((slot) => slotCells(job, slot, dateMs))
+    await io.out(`\n${table(slotHead(job), rows, io.color)}`)
+  },
+})
+
+const deleteJob = command({
+  name: 'jobs delete',
+  summary: 'delete the outcomes of a job, a leader or a partition group that is retired',
+  operands: [NAME],
+  flags: clientFlags,
+  notes: [
+    'Its lease and its history are not affected. If it runs again, it gets a new record. Exits 1 if it has no record.',
+  ],
+  async run({ settings, operands: [name = ''], io }) {
+    const response = await connect(settings, io)
+      .request<Body<'JobDeleted'>>({ method: 'DELETE', path: jobPath(name) })
+      .catch(explainOlderMember)
+    if (settings.json) io.out(jsonLine(response))
+    if (!response.body.deleted) throw new CliError(EXIT.rejected, `no outcomes are recorded for ${name}`)
+    if (!settings.json) io.out(`deleted the outcomes of ${name}\n`)
+  },
+})
+
+export const jobCommands: readonly Command[] = [listJobs, getJob, deleteJob]

@@ -1,0 +1,85 @@
+/** Formats the outcomes of jobs, leaders and partition groups. Errors and messages are untrusted text. */
+import type { Body } from '../../api/bodies.js'
+import { counted, formatDuration, formatTime, keyText } from '../../io/output.js'
+import { formatSince } from '../lease-lists.js'
+
+type Job = Body<'JobSummary'>
+type Slot = Body<'Job'>['slots'][number]
+type Pair = [string, string]
+/** The time of the response, by the member's clock. */
+type DateMs = number | undefined
+
+const ago = (time: string | null, dateMs: DateMs): string => (time === null ? '-' : `${formatSince(time, dateMs)} ago`)
+
+const timeAndAge = (time: string | null, dateMs: DateMs): string =>
+  time === null ? 'never' : `${formatTime(Date.parse(time))} (${ago(time, dateMs)})`
+
+const errorCell = (failure: Job['lastError'], dateMs: DateMs): string =>
+  failure === null ? '-' : `${keyText(failure.error)} on ${failure.holder}, ${ago(failure.at, dateMs)}`
+
+export const JOB_HEAD = ['NAME', 'KIND', 'STATUS', 'HOLDER', 'LAST SUCCESS', 'FAILURES', 'LAST ERROR']
+
+export function jobCells(job: Job, dateMs: DateMs): string[] {
+  const { name, kind, status, holders, holderCount, lastSuccess, failures, lastError } = job
+  const holder = `${holders[0] ?? '-'}${holderCount > 1 ? `+${holderCount - 1}` : ''}`
+  return [name, kind, status, holder, ago(lastSuccess, dateMs), String(failures), errorCell(lastError, dateMs)]
+}
+
+const slotNoun = ({ kind }: Job): string => (kind === 'group' ? 'partition' : 'slot')
+
+export const slotHead = (job: Job): string[] => [
+  slotNoun(job).toUpperCase(),
+  ...['STATUS', 'HOLDER', 'LAST SUCCESS', 'FAILURES', 'BACKOFF', 'HANGING', 'LAST ERROR'],
+]
+
+export function slotCells({ kind }: Job, slot: Slot, dateMs: DateMs): string[] {
+  const { failing, holder, backoffMs, lastError } = slot
+  return [
+    String(slot.slot),
+    failing ? 'failing' : holder === null && kind === 'group' ? 'unowned' : 'ok',
+    holder ?? '-',
+    ago(slot.lastSuccess, dateMs),
+    String(slot.failures),
+    backoffMs > 0 ? formatDuration(backoffMs) : '-',
+    String(slot.hangingCalls),
+    errorCell(lastError, dateMs) + (lastError?.message ? `: ${lastError.message}` : ''),
+  ]
+}
+
+/** The pairs of `jobs get`. */
+export function describeJob(job: Job, dateMs: DateMs): Pair[] {
+  const { holders, holderCount, slotCount, heldCount, failingCount, hangingCalls } = job
+  const more = holderCount > holders.length ? `, and ${holderCount - holders.length} more` : ''
+  const pairs: Pair[] = [
+    ['name', job.name],
+    ['kind', job.kind],
+    ...describeOutcome(job, dateMs),
+    ['last start', `${timeAndAge(job.lastStart, dateMs)} on ${job.lastHolder}`],
+    ['running on', holderCount === 0 ? '-' : holders.join(', ') + more],
+  ]
+  if (job.kind === 'group' || slotCount > 1)
+    pairs.push([`${slotNoun(job)}s`, `${slotCount} (${heldCount} held, ${failingCount} failing)`])
+  if (hangingCalls > 0) pairs.push(['hanging', counted(hangingCalls, 'call')])
+  return pairs
+}
+
+/** The pairs that `jobs get` and `lease get` share. */
+export function describeOutcome(job: Job, dateMs: DateMs): Pair[] {
+  const { failures, lastError, expectEveryMs, dueAt, window } = job
+  const conditions = (['failing', 'overdue', 'unowned'] as const).filter((one) => job[one] && one !== job.status)
+  const pairs: Pair[] = [
+    ['status', [job.status, ...conditions].join(', ')],
+    ['last success', timeAndAge(job.lastSuccess, dateMs)],
+  ]
+  if (expectEveryMs !== null && dueAt !== null)
+    pairs.push(['expected', `every ${formatDuration(expectEveryMs)}, due ${formatTime(Date.parse(dueAt))}`])
+  if (window !== null) pairs.push(['attempts', `${window.attempts} of ${window.attemptsMax}, ${window.state}`])
+  if (failures > 0) pairs.push(['failures', `${failures} in a row`])
+  if (job.workersFailing) pairs.push(['workers', 'failing: they keep crashing, or nothing succeeds on one'])
+  if (lastError === null) return pairs
+  const { error, message, holder, slot, at } = lastError
+  const where = slot !== null && job.slotCount > 1 ? `, ${slotNoun(job)} ${slot}` : ''
+  pairs.push(['last failure', `${timeAndAge(at, dateMs)} on ${holder}${where}`], ['error', keyText(error)])
+  if (message) pairs.push(['message', message])
+  return pairs
+}
