@@ -18,6 +18,8 @@ export type GaugeName =
   | 'idempotency_bytes'
   | 'key_plans'
   | 'key_plans_limit'
+  | 'outcome_records'
+  | 'outcome_records_limit'
   | 'key_anchors'
   | 'key_anchors_limit'
   | 'usage_keys'

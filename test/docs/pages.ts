@@ -8,7 +8,9 @@ import { fileURLToPath } from 'node:url'
 import { ERRORS } from '@leasehold/protocol'
 import { NO_TAKES } from '@leasehold/server/quota'
 import { pino } from 'pino'
+import { jobMetrics } from '#server/http/observability/job-metrics.js'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
+import { failingJob } from '../support/job-views.js'
 import { budgetTable } from './budgets.js'
 import { commandRegions, settingRegions } from './commands.js'
 import { fillRegions, type Regions, table, wrap } from './markdown.js'
@@ -43,13 +45,14 @@ function errorRegions(): Regions {
 
 /** One region per metric type, from the text that `/metrics` serves. */
 async function metricRegions(): Promise<Regions> {
-  // A pool and a quota are needed for their metrics to show their labels.
+  // A job, a pool and a quota are needed for their metrics to show their labels.
   const pools = [{ pool: 'example', up: 0, down: 0, waiting: 0, frozen: 0 }]
   const exposition = await new ServerTelemetry(pino({ enabled: false })).text({
     engine: 'raft',
     leaderChanges: 0,
     waiting: [['example', 0, 0]],
     takes: { all: NO_TAKES, quotas: new Map([['example', NO_TAKES]]) },
+    jobs: jobMetrics([failingJob('example')], () => true),
     pools,
   })
   const items: Record<string, string[]> = {}

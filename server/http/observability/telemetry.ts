@@ -8,12 +8,14 @@ import { Counter, Gauge, Registry } from 'prom-client'
 import type { TakeCounts, TotalsReport, WaitingRow } from '../../intake/index.js'
 import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
 import { Histogram, registerHistograms } from './histogram.js'
+import { type JobMetrics, registerJobMetrics } from './job-metrics.js'
 import type { PoolMetrics } from './pool-metrics.js'
 
 /** Values that are read for one scrape, and are not plain gauges. */
 export interface ClusterMetrics {
   readonly engine: 'raft' | 'etcd'
   readonly leaderChanges: number
+  readonly jobs: JobMetrics
   readonly pools: readonly PoolMetrics[]
   readonly waiting: readonly WaitingRow[]
   readonly takes: TotalsReport
@@ -83,6 +85,9 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   key_plans_limit: 'Maximum number of keys with an assigned plan',
   key_anchors: 'Keys that have an anchor, in all quotas',
   key_anchors_limit: 'Maximum number of keys with an anchor',
+  outcome_records:
+    'Outcome records: one for each slot of a job, each leader, each partition and the workers of each group',
+  outcome_records_limit: 'Maximum number of outcome records',
   usage_keys: 'Keys that have usage of an allowance',
   usage_bytes: 'Estimated memory that the usage of allowances takes',
   usage_budget_bytes: 'Smallest memory budget for usage of any member; above it, takes for new keys are rejected',
@@ -356,7 +361,9 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
     registerTakes(registry, 'denied', 'denied', 'Denied takes'),
     registerTakes(registry, 'shadowDenied', 'shadow_denied', 'Takes admitted only because of shadow mode'),
   ]
-  return ({ engine, leaderChanges, pools, waiting, takes: totals }) => {
+  const setJobs = registerJobMetrics(registry)
+  return ({ engine, leaderChanges, jobs, pools, waiting, takes: totals }) => {
+    setJobs(jobs)
     for (const setTakes of takeSetters) setTakes(totals)
     engineInfo.set({ engine }, 1)
     for (const metric of [changes, poolWorkers, poolFrozen, waitingTakes, longestWait]) metric.reset()

@@ -3,6 +3,7 @@
 import { LIMITS } from '@leasehold/protocol'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
+import { jobMetrics } from '../observability/job-metrics.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
 import { takeMetrics, waitingMetrics } from '../observability/quota-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
@@ -60,10 +61,14 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('key_plans_limit', LIMITS.keyPlansMax)
       telemetry.gauge('key_anchors', LIMITS.keyAnchorsMax - anchorsLeft)
       telemetry.gauge('key_anchors_limit', LIMITS.keyAnchorsMax)
+      telemetry.gauge('outcome_records', replica.state.outcomeRecordCount)
+      telemetry.gauge('outcome_records_limit', LIMITS.outcomeRecordsMax)
+      const views = replica.state.jobs('', context.clock.wallMs())
+      const jobs = jobMetrics(views, (name) => request.span.auth.may('lease:read', name))
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
       const pools = poolMetrics(all, (name) => request.span.auth.may('pool:read', name))
       const quotas = quotaMetrics(context, (name) => request.span.auth.may('quota:read', name))
-      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, pools, ...quotas })
+      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, jobs, pools, ...quotas })
       return reply.type(metrics.contentType).send(text)
     },
   )
