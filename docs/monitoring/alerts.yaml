@@ -324,3 +324,59 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot refresh the keys of {{ $value }} of its JWT issuers"
           runbook: docs/operations/runbook.md#jwt-keys-stale
+
+      # Jobs, leaders and partition groups. name="(other)" stands for all that the metrics do not name.
+      # Members that are not ready are ignored, because their records may be old. The error and the holder are looked
+      # up for the summary: as labels, they would restart the alert whenever they change.
+      - alert: LeaseholdJobFailing
+        expr: >-
+          max by (job, name) (leasehold_job_problem{kind="job",problem="failing"}
+          and on (job, instance) leasehold_ready == 1) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: job {{ $labels.name }} is failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
+          runbook: docs/operations/runbook.md#job-failing
+      - alert: LeaseholdLeaderOrPartitionsFailing
+        expr: >-
+          max by (job, name) (leasehold_job_problem{kind!="job",problem="failing"}
+          and on (job, instance) leasehold_ready == 1) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the leader or partitions of {{ $labels.name }} keep failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
+          runbook: docs/operations/runbook.md#leader-or-partitions-failing
+      - alert: LeaseholdPartitionWorkersFailing
+        expr: >-
+          max by (job, name) (leasehold_job_problem{problem="workers_failing"}
+          and on (job, instance) leasehold_ready == 1) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: workers of {{ $labels.name }} keep crashing or failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
+          runbook: docs/operations/runbook.md#partition-workers-failing
+      - alert: LeaseholdJobOverdue
+        expr: >-
+          max by (job, name) (leasehold_job_problem{problem="overdue"}
+          and on (job, instance) leasehold_ready == 1) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: job {{ $labels.name }} has not succeeded within its expected interval"
+          runbook: docs/operations/runbook.md#job-overdue
+      - alert: LeaseholdLeaderOrPartitionsUnowned
+        expr: >-
+          max by (job, name) (leasehold_job_problem{problem="unowned"}
+          and on (job, instance) leasehold_ready == 1) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: nobody runs the leader or some partitions of {{ $labels.name }}"
+          runbook: docs/operations/runbook.md#leader-or-partitions-unowned
+      - alert: LeaseholdOutcomeRecordsNearMaximum
+        expr: max by (job) (leasehold_outcome_records / leasehold_outcome_records_limit) > 0.9
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: outcome records are at {{ $value | humanizePercentage }} of their maximum; at 100%, old ones are evicted"
+          runbook: docs/operations/runbook.md#outcome-records-near-maximum

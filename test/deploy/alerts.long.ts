@@ -30,6 +30,8 @@ const ASSIGNMENT_LIMITS: Series[] = [
   ['leasehold_key_anchors_limit', 200, 200],
 ]
 
+const problem = (labels: string): string => `leasehold_job_problem{name="a",${labels}}`
+
 const CASES: Readonly<Record<string, readonly Series[]>> = {
   NoLeader: [
     ['leasehold_leading', 0, 0],
@@ -149,7 +151,43 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
     ['leasehold_backup_age_seconds{instance="n2"}', 49 * HOUR, 49 * HOUR],
   ],
   JwtKeysStale: [['leasehold_jwt_issuers_failing', 1, '0x30 1x20']],
+  // In the quiet cluster, a later attempt has succeeded.
+  JobFailing: [
+    READY,
+    [problem('kind="job",problem="failing"'), 1, '_x33 1x7 stale'],
+    [problem('kind="leader",problem="failing"'), '_', 1],
+  ],
+  // Two failures in a row count for 5 minutes.
+  LeaderOrPartitionsFailing: [
+    READY,
+    [problem('kind="leader",problem="failing"'), 1, '_x28 1x12'],
+    [problem('kind="job",problem="failing"'), '_', 1],
+    [problem('kind="group",problem="workers_failing"'), '_', 1],
+  ],
+  PartitionWorkersFailing: [READY, [problem('kind="group",problem="workers_failing"'), 1, '_x28 1x12']],
+  // n2 is cut off, so it has not applied the latest success.
+  JobOverdue: [
+    READY,
+    [problem('kind="job",problem="overdue"'), 1, '_'],
+    ['leasehold_ready{instance="n2"}', 0, 0],
+    [problem('instance="n2",kind="job",problem="overdue"'), 1, 1],
+  ],
+  // In the quiet cluster, partitions move during a long deployment.
+  LeaderOrPartitionsUnowned: [READY, [problem('kind="group",problem="unowned"'), 1, '1x13 stale _ 1x13 stale _ 1x13']],
+  OutcomeRecordsNearMaximum: [
+    ['leasehold_outcome_records', 91, 89],
+    ['leasehold_outcome_records_limit', 100, 100],
+  ],
 }
+
+/** The labels of `leasehold_job_problem` that make each alert fire. */
+const JOB_PROBLEMS = [
+  ['JobFailing', 'kind="job",problem="failing"'],
+  ['LeaderOrPartitionsFailing', 'kind="group",problem="failing"'],
+  ['PartitionWorkersFailing', 'kind="group",problem="workers_failing"'],
+  ['JobOverdue', 'kind="job",problem="overdue"'],
+  ['LeaderOrPartitionsUnowned', 'kind="leader",problem="unowned"'],
+] as const
 
 function inputSeries(selector: string, job: string, values: Values) {
   const [, name, labels = ''] = /^(\w+)(?:\{(.*)\})?$/.exec(selector)!
@@ -179,6 +217,39 @@ function testGroup(alert: string, series: readonly Series[], job = 'firing') {
   }
 }
 
+/** Both members report a failing job. Its error and holder change at 19 minutes, when n1 stops being ready. */
+function changingCauseGroup() {
+  const failure = (labels: string) => `leasehold_job_last_failure_seconds{name="a",${labels}}`
+  const series: [string, Values][] = [
+    ['leasehold_ready', '1x37 0x9'],
+    ['leasehold_ready{instance="n2"}', 1],
+    [problem('kind="job",problem="failing"'), 1],
+    [problem('instance="n2",kind="job",problem="failing"'), 1],
+    ['leasehold_job_problem{instance="n2",name="(other)",kind="job",problem="failing"}', 3],
+    [failure('error="TypeError",holder="web-1"'), 100],
+    [failure('instance="n2",error="TypeError",holder="web-1"'), '100x37 stale'],
+    [failure('instance="n2",error="{{ 1 }}",holder="web-2"'), '_x38 200x9'],
+  ]
+  const alert = (name: string, cause: string) => ({
+    exp_labels: { job: 'c', name, severity: 'ticket' },
+    exp_annotations: {
+      summary: `c: job ${name} is failing${cause}`,
+      runbook: 'docs/operations/runbook.md#job-failing',
+    },
+  })
+  const at = (time: string, cause: string) => ({
+    eval_time: time,
+    alertname: 'LeaseholdJobFailing',
+    exp_alerts: [alert('a', cause), alert('(other)', '')],
+  })
+  return {
+    name: 'one alert for each name, which outlasts a change of its cause',
+    interval: '30s',
+    input_series: series.map(([selector, values]) => inputSeries(selector, 'c', values)),
+    alert_rule_test: [at('18m', ': TypeError on web-1'), at('20m', ': {{ 1 }} on web-2')],
+  }
+}
+
 t.test('every alert has a case', async (t) => {
   const alerts = [...readFileSync(RULES, 'utf8').matchAll(/- alert: Leasehold(\w+)/g)].map(([, name]) => name)
   t.same(Object.keys(CASES).sort(), alerts.sort())
@@ -187,7 +258,7 @@ t.test('every alert has a case', async (t) => {
 t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
   const checked = await runProgram(['promtool', 'check', 'rules', '--lint-fatal', RULES])
   t.equal(checked.code, 0, `check rules: ${checked.stdout.trim().split('\n').at(-1)}${checked.stderr}`)
-  const tests = Object.entries(CASES).map(([alert, series]) => testGroup(alert, series))
+  const tests: object[] = Object.entries(CASES).map(([alert, series]) => testGroup(alert, series))
   // A member that was never scraped is recognized by the job's name.
   tests.push(testGroup('MemberDown', [['up', 0, 0]], 'leasehold'))
   // The last worker of a pool stays down after it has left. If it crashed, the pool is frozen instead.
@@ -204,6 +275,10 @@ t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
       ['leasehold_key_anchors', 161, 159],
     ]),
   )
+  // The scraper may read no names.
+  for (const [alert, labels] of JOB_PROBLEMS)
+    tests.push(testGroup(alert, [READY, [`leasehold_job_problem{name="(other)",${labels}}`, 2, 0]]))
+  tests.push(changingCauseGroup())
   const file = join(scratch(t), 'tests.yaml')
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }))
   const tested = await runProgram(['promtool', 'test', 'rules', file])
