@@ -7,7 +7,7 @@ import { type Regions, table, wrap } from './markdown.js'
 
 const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
 /** The first words of commands that have their own section in cli.md. */
-const SECTIONS = ['lease', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
+const SECTIONS = ['lease', 'jobs', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
 const NO_BREAK_SPACE = '\u00a0'
 
 const flagUsage = (name: string, flag: Flag): string =>

@@ -30,6 +30,8 @@ const REQUESTS = [
   ['pause or block', time(L.suspensionMsMax)],
   ['lifetime of an expiring API key', time(L.keyTtlMsMax)],
   ['`slots`', count(L.slotsMax)],
+  ['`attempts`', count(L.attemptsMax)],
+  ['`expectEvery`', `${time(L.expectEveryMsMin)} to ${time(L.expectEveryMsMax)}`],
   ['holders in one read', count(L.holdersPerReadMax)],
   ['rows per page', count(L.pageMax)],
   ['rates per quota', count(L.quotaBandwidthsMax)],
@@ -37,6 +39,8 @@ const REQUESTS = [
   ['tokens in an allowance or a grant', count(L.allowanceTokensMax)],
   ['workers per pool', count(L.poolWorkersMax)],
   ['`meta`†', bytes(L.metaBytesMax)],
+  ["an outcome's `error`†", bytes(L.errorBytesMax)],
+  ["an outcome's `message`†", bytes(L.errorMessageBytesMax)],
   ['HTTP body†', bytes(HTTP.bodyBytesMax)],
   ['URL†', bytes(HTTP.urlBytesMax)],
   ['session frame† (closes the session)', `${bytes(L.frameBytesMax)}, ${count(L.frameRequestsMax)} requests`],
@@ -65,6 +69,11 @@ const CAPACITY = [
     'connections per member',
     `${count(HTTP.connectionsMax)}, plus ${count(HTTP.connectionsOverMax)} for one request each`,
   ],
+]
+
+const OUTCOMES = [
+  ['records per cluster', count(L.outcomeRecordsMax)],
+  ['age since the last change', `${time(L.outcomeKeptMs)}, or ${time(2 * L.outcomeKeptMs)} after a failure`],
 ]
 
 const CONCURRENCY = [
@@ -103,6 +112,7 @@ export function maximumRegions(): Regions {
   return {
     requests: table(['item', 'maximum'], REQUESTS),
     capacity: table(['item', 'maximum'], CAPACITY),
+    outcomes: table(['item', 'maximum'], OUTCOMES),
     concurrency: table(['in flight', 'maximum'], CONCURRENCY),
     readers: table(['reader', 'backlog', 'result'], SLOW_READERS),
   }
