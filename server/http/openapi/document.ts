@@ -93,6 +93,8 @@ function operationOf({ url, schema, config, preValidation }: RouteOptions, compo
     const names = [
       'X-Request-Id',
       ...(url.startsWith('/v1/leases') ? ['Leasehold-Format'] : []),
+      // A field that needs a newer format is rejected with a retry time.
+      ...(url.startsWith('/v1/leases') && status === '400' ? ['Retry-After'] : []),
       ...own,
       ...(HEADERS_BY_STATUS[status] ?? []),
     ]
