@@ -45,11 +45,8 @@ export function cellsWithPrincipal(event: EventBody): string[] {
   return [...eventCells(event).slice(0, -1), why, event.principal, ...settings, ...outcome]
 }
 
-/** A kept grant follows a release or an expired attempt, and ends on time or for a retry. Its events do not say which. */
-function whyOf(event: EventBody): string {
-  if (!isOfKeptGrant(event)) return event.reason ?? event.cause
-  return event.type === 'granted' ? 'kept-after-run' : 'no-longer-kept'
-}
+const whyOf = (event: EventBody): string =>
+  isOfKeptGrant(event) ? 'kept-after-release' : (event.reason ?? event.cause)
 
 const describeOutcome = ({ result, error }: RunOutcome): string =>
   `work ${result}${error === undefined ? '' : `: ${keyText(error)}`}`

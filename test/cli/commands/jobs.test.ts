@@ -105,11 +105,11 @@ t.test('history and watch show the attempts of a window', async (t) => {
   const expected = [
     'TIME|granted|nightly|web-1|1|acquire',
     'TIME|expired|nightly|web-1|1|expired; work failed: expired',
-    'TIME|granted|nightly|web-1|2|kept-after-run',
-    'TIME|expired|nightly|web-1|2|no-longer-kept',
+    'TIME|granted|nightly|web-1|2|kept-after-release',
+    'TIME|expired|nightly|web-1|2|kept-after-release',
     'TIME|granted|nightly|web-2|3|acquire',
     'TIME|released|nightly|web-2|3|released; work succeeded',
-    'TIME|granted|nightly|web-2|4|kept-after-run',
+    'TIME|granted|nightly|web-2|4|kept-after-release',
   ]
   t.same(rowsOf(await out('history nightly')).slice(1), expected)
   const { events } = JSON.parse(await out('history nightly --json'))
