@@ -15,7 +15,7 @@ const CLIENT_LAYERS: readonly (readonly string[])[] = [
   ['pool/', 'partitions/'],
   ['core/'],
   ['lease-client.ts'],
-  ['client.ts', 'lease-only.ts', 'deprecated.ts'],
+  ['client.ts', 'command-client.ts', 'lease-only.ts', 'deprecated.ts'],
   ['index.ts', 'internals.ts', 'fence/', 'ratelimit/', 'testing/'],
 ]
 

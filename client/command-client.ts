@@ -1,0 +1,105 @@
+/**
+ * The client of `leasehold run`. That command renews its lease and judges its work by itself, so it needs the parts of
+ * `runOnce()` separately. This is not public API.
+ */
+
+import { encodeRequest, LEASE_OPS, OK, OP } from '@leasehold/protocol/core'
+import { assemble, type Core, prepare } from './core/assemble.js'
+import { systemEnvironment } from './core/environment.js'
+import { LeaseLostError } from './errors.js'
+import { type AcquireArgs, acquire, checkAcquire } from './lease/acquire.js'
+import type { Grant } from './lease/grant.js'
+import { type Attempt, JobLoop } from './lease/job.js'
+import { Lease } from './lease/lease.js'
+import { LeaseReader } from './lease/lease-reader.js'
+import { asJob, type RunOnceOptions, type RunOnceResult } from './lease/run-once.js'
+import { LeaseClient } from './lease-client.js'
+import { type Call, CallbackCall } from './rpc/call.js'
+import { grantError, ignore, sendRequest } from './rpc/request.js'
+import type { AcquireOptions, ClientOptions, GetOptions, LeaseInfo } from './types.js'
+
+export interface JobOptions extends AcquireOptions, Pick<RunOnceOptions, 'attempts' | 'expectEvery'> {
+  readonly atLeastMs: number
+}
+
+export const { grantOf } = Lease
+
+export class CommandClient extends LeaseClient {
+  readonly #core: Core
+  readonly #leaseReader: LeaseReader
+
+  /** Throws like `createClient`. */
+  constructor(options: ClientOptions) {
+    const core = assemble(prepare(options, systemEnvironment))
+    super(core)
+    this.#core = core
+    this.#leaseReader = new LeaseReader(core)
+  }
+
+  get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
+    return this.#leaseReader.get(name, options)
+  }
+
+  /** Like `acquire`, and asks for a record. For a job without `attempts`. */
+  async acquireJob(name: string, options: JobOptions): Promise<Lease> {
+    return acquire(this.#core, this.#checkJob(name, options))
+  }
+
+  /** Runs the loop of `runOnce()`. `attempt` must log its outcome, release its lease, and report its own failure. */
+  async runJob<T>(
+    name: string,
+    options: JobOptions,
+    attempt: Attempt<T>,
+    warn: (detail: string) => void,
+  ): Promise<RunOnceResult<T>> {
+    return new JobLoop({ ...this.#core, warn }, this.#checkJob(name, options), attempt, () => {}).run()
+  }
+
+  /**
+   * Releases the lease with its outcome, and keeps it held for `keepMs` if that is positive. Resolves with false if it
+   * had already ended. If a cluster before format 6 rejects `keepMs`, throws UPGRADE_PENDING or INVALID_ARGUMENT, and the
+   * lease is still held.
+   */
+  async releaseJob(lease: Lease, keepMs: number, timeoutMs: number): Promise<boolean> {
+    const grant = grantOf(lease)
+    const { info, outcomes, state } = grant
+    // A grant with a record is at format 7. Any other must stay usable until the cluster has accepted `keepMs`.
+    if (keepMs > 0 && outcomes === null) return tryKeep(this.#core, grant, keepMs, timeoutMs)
+    // The grant sends no release once it knows that the command has ended it, so the outcome needs its own.
+    if (state.grant === 'gone' && state.loss === null && outcomes !== null) {
+      const args = { name: info.name, token: info.token, ...outcomes.forRelease() }
+      await sendRequest(this.#core, { timeoutMs }, { operation: LEASE_OPS.release, args, ok: ignore }).catch(ignore)
+    }
+    grant.keepUntilMs = keepMs > 0 ? this.#core.clocks.monotonicMs() + keepMs : null
+    return (await grant.release({ timeoutMs })) === null
+  }
+
+  #checkJob(name: string, { atLeastMs, attempts, expectEvery, ...options }: JobOptions): AcquireArgs {
+    return asJob(checkAcquire(this.#core, name, options), atLeastMs, { attempts, expectEvery })
+  }
+}
+
+function tryKeep({ calls, clocks }: Core, grant: Grant, keepMs: number, timeoutMs: number): Promise<boolean> {
+  const { name, token } = grant.info
+  const startMs = clocks.monotonicMs()
+  return new Promise((resolve, reject) => {
+    const call: Call = new CallbackCall({
+      op: OP.release,
+      keepAlive: true,
+      persistent: true,
+      fields() {
+        const restMs = Math.max(1, Math.ceil(startMs + keepMs - clocks.monotonicMs()))
+        return encodeRequest(LEASE_OPS.release, { name, token, keepMs: restMs })
+      },
+      answered(code, fields) {
+        const error = code === OK ? null : grantError(name, code, fields)
+        if (error !== null && !(error instanceof LeaseLostError)) return reject(error)
+        grant.endedOnCluster(error?.reason ?? 'released')
+        resolve(error === null)
+      },
+      failed: reject,
+    })
+    call.endsOn = (code) => code === 'UPGRADE_PENDING'
+    calls.submit(call, startMs + timeoutMs)
+  })
+}
