@@ -2,10 +2,13 @@
  * Definition of `leasehold run NAME -- CMD`. The implementation is in `run/`, which is loaded only for this command.
  */
 
-import { parseDuration } from '@leasehold/protocol'
+import { LIMITS, parseDuration } from '@leasehold/protocol'
+import { failedChecks } from '../api/problem.js'
 import { acquireFlags, clientFlags, defaultName } from '../flags/client.js'
 import { command } from '../framework/command.js'
 import { parseWait } from '../framework/value-parsers.js'
+
+const isExpectEvery = (ms: number): boolean => ms >= LIMITS.expectEveryMsMin && ms <= LIMITS.expectEveryMsMax
 
 export const run = command({
   name: 'run',
@@ -21,6 +24,17 @@ export const run = command({
       help: 'keep the lease for at least this long, even if the command exits sooner',
     },
     'skip-held': { type: 'boolean', help: 'if the lease is already held, exit 0 silently without running the command' },
+    attempts: {
+      type: 'integer',
+      min: 1,
+      max: LIMITS.attemptsMax,
+      help: 'with --at-least: the command is safe to repeat, so run it until it succeeds, at most N times among all callers',
+    },
+    'expect-every': {
+      type: 'string',
+      format: 'duration',
+      help: 'show the job as overdue when no success is this recent: 1s to 400d',
+    },
     url: clientFlags.url,
     client: clientFlags.client,
     'credential-file': clientFlags['credential-file'],
@@ -29,28 +43,41 @@ export const run = command({
     'cert-key': clientFlags['cert-key'],
     'tls-server-name': clientFlags['tls-server-name'],
   },
+  validate: ({ attempts, wait, slots, 'at-least': atLeast, 'expect-every': expectEvery }) =>
+    failedChecks({
+      '--attempts needs --at-least': attempts !== undefined && atLeast === undefined,
+      '--attempts cannot be combined with --wait': attempts !== undefined && parseWait(wait) > 0,
+      '--attempts cannot be combined with --slots': attempts !== undefined && slots > 1,
+      [`--expect-every expects a duration from 1s to 400d, got "${expectEvery}"`]:
+        expectEvery !== undefined && !isExpectEvery(parseDuration(expectEvery)),
+    }),
   notes: [
     'The command gets LEASEHOLD_TOKEN, LEASEHOLD_SLOT, LEASEHOLD_SLOTS, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL.',
     'The lease is renewed while the command runs, and signals are forwarded to the command.',
     'If renewals fail, its process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.',
     "Exits with the command's exit code, or by the same signal ($? is 128 + n).",
-    '--at-least raises a shorter --ttl, and does not delay the exit. Under nohup, both processes survive the terminal.',
-    'Other exit codes: 75 not acquired, 76 lease lost, 77 not authorized, 126 not executable, 127 not found.',
+    'The cluster records whether the command succeeded. With --attempts, the command also gets LEASEHOLD_ATTEMPT.',
+    '--at-least does not delay the exit, and raises a shorter --ttl unless --attempts is set.',
+    'Under nohup, both processes survive the terminal.',
+    'Other exit codes: 75 not acquired, 76 lease lost, 77 not authorized, 79 job failed, 126 not executable, 127 not found.',
   ],
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')
     const atLeastMs = settings['at-least'] === undefined ? 0 : parseDuration(settings['at-least'], 'at-least')
+    const expectEvery = settings['expect-every']
     return hold({
       name,
-      ttlMs: Math.max(parseDuration(settings.ttl, 'ttl'), atLeastMs),
+      ttlMs: parseDuration(settings.ttl, 'ttl'),
       waitMs: parseWait(settings.wait),
       atLeastMs,
+      attempts: settings.attempts,
+      expectEveryMs: expectEvery === undefined ? undefined : parseDuration(expectEvery, 'expect-every'),
       skipHeld: settings['skip-held'],
       holder: settings.holder ?? defaultName(),
       priority: settings.priority,
       slots: settings.slots,
       url: settings.url,
-      client: settings.client ?? defaultName(),
+      client: settings.client,
       credentialFile: settings['credential-file'],
       tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'], servername: settings['tls-server-name'] },
       command: rest,

@@ -5,7 +5,8 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Client, Lease } from '@leasehold/client'
+import type { Lease } from '@leasehold/client'
+import type { CommandClient } from '@leasehold/client/internals'
 import type { Io } from '../framework/command.js'
 import type { GroupSignalProbe } from './group-signal-probe.js'
 import { isGranted } from './is-granted.js'
@@ -25,7 +26,7 @@ const CONFIRM_MS_MAX = 5_000
 export const RELINQUISHED_REASONS: ReadonlySet<string | null> = new Set(['released', 'transferred'])
 
 export interface CommandMonitorDeps {
-  readonly client: Client
+  readonly client: CommandClient
   readonly lease: Lease
   readonly tree: ProcessTree
   readonly watchdog: Watchdog
@@ -71,6 +72,11 @@ export class CommandMonitor {
     this.#supervisor.start()
   }
 
+  /** The terminating signals that `run` has received since the command started. */
+  get terminatingSignals(): ReadonlySet<NodeJS.Signals> {
+    return this.#relay.terminatingSignals
+  }
+
   /** Resolves once the whole process tree has exited. Returns false if it was terminated because the lease was lost. */
   async waitForExit(ended: Promise<unknown>): Promise<boolean> {
     await ended
@@ -97,7 +103,7 @@ export class CommandMonitor {
    */
   readonly #remainingProcesses = (): Process[] => {
     const { tree } = this.#options
-    return this.#relay.terminationRequested || this.#supervisor.stage !== 'held'
+    return this.terminatingSignals.size > 0 || this.#supervisor.stage !== 'held'
       ? tree.members()
       : tree.sessionMembers()
   }

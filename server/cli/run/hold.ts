@@ -3,81 +3,38 @@
  * without a time limit, which is safe because the command is supervised. The command never knowingly outlives
  * the lease, and the lease outlives the command only with `--at-least`.
  */
-import { randomBytes } from 'node:crypto'
-import { resolve } from 'node:path'
-import {
-  type Client,
-  createClient,
-  type Lease,
-  LeaseHeldError,
-  LeaseholdError,
-  LeaseLostError,
-} from '@leasehold/client'
+import { JobFailedError, type Lease, LeaseHeldError, LeaseholdError } from '@leasehold/client'
+import { CommandClient, grantOf, type JobOptions } from '@leasehold/client/internals'
 import { readCredential } from '../api/credential.js'
-import { type ClientTls, checkKeyPair, tlsEnvironment } from '../api/tls.js'
-import { CliError, EXIT, type Io } from '../framework/command.js'
+import { checkKeyPair } from '../api/tls.js'
+import { defaultName } from '../flags/client.js'
+import { CliError, EXIT } from '../framework/command.js'
 import { parseUrls } from '../framework/value-parsers.js'
-import { CommandMonitor, RELINQUISHED_REASONS } from './command-monitor.js'
+import { printable } from '../io/output.js'
 import { inheritedStdio, startedByNohup } from './descriptors.js'
 import { GroupSignalProbe } from './group-signal-probe.js'
-import { keepLease } from './keep-lease.js'
-import { ProcessTree } from './process-tree.js'
-import { readProcess } from './processes.js'
-import { SignalListener, TERMINATING_SIGNALS } from './signal-relay.js'
-import {
-  checkCommand,
-  type ExitStatus,
-  execFailed,
-  exitWith,
-  StartError,
-  signalExitCode,
-  startCommand,
-  waitForExit,
-} from './start-command.js'
-import { Watchdog } from './watchdog.js'
+import { Interruption } from './interruption.js'
+import { EXIT_RUN, type RunOptions } from './options.js'
+import { type RunContext, runCommand } from './run-command.js'
+import { SignalListener } from './signal-relay.js'
+import { checkCommand, type ExitStatus, exitedWith, exitWith, StartError, signalExitCode } from './start-command.js'
 
-/** 75 and 77 are EX_TEMPFAIL and EX_NOPERM from sysexits.h. */
-const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const
-/** Timeout of the release. If it fails, the lease expires by itself. */
-const RELEASE_MS_MAX = 2_000
-
-export interface RunOptions {
-  readonly name: string
-  readonly ttlMs: number
-  readonly waitMs: number
-  /** Minimum time to hold the lease; 0 releases it when the command exits. */
-  readonly atLeastMs: number
-  /** Whether to exit 0 if the lease is already held. */
-  readonly skipHeld: boolean
-  readonly holder: string
-  readonly priority: number
-  readonly slots: number
-  /** Comma-separated member URLs. */
-  readonly url: string
-  /** The client name. */
-  readonly client: string
-  readonly credentialFile: string | undefined
-  readonly tls: ClientTls
-  readonly command: readonly string[]
-  readonly io: Io
-}
-
-/** Resources that are set up before the acquire and live until the command has exited. */
-interface RunContext {
-  readonly client: Client
-  readonly signals: SignalListener
-  readonly probe: GroupSignalProbe
-  readonly nohup: boolean
-  readonly stdio: ReturnType<typeof inheritedStdio>
-}
+/** Thrown to the client's job loop, to make it continue with the next attempt. */
+class AttemptFailed extends Error {}
 
 /** Throws CliError if a certificate or credential is unusable. */
-function openClient({ url, client: name, tls, credentialFile, io }: RunOptions): Client {
+function openClient({ url, client: name = defaultName(), tls, credentialFile, io }: RunOptions): CommandClient {
   const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
   checkKeyPair(tls)
   const usesTls = (tls.ca ?? tls.cert ?? tls.servername) !== undefined
   try {
-    return createClient({ endpoints: parseUrls(url), name, credential, credentialFile, tls: usesTls ? tls : undefined })
+    return new CommandClient({
+      endpoints: parseUrls(url),
+      name,
+      credential,
+      credentialFile,
+      tls: usesTls ? tls : undefined,
+    })
   } catch (error) {
     if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, withFlagNames(error.message))
     throw error
@@ -99,16 +56,14 @@ export async function hold(options: RunOptions): Promise<number> {
   const client = openClient(options)
   const signals = new SignalListener()
   const probe = new GroupSignalProbe()
+  const interruption = new Interruption(probe, nohup)
+  signals.onSignal = interruption.onSignal
+  const context = { client, signals, probe, interruption, nohup, stdio }
   let status: ExitStatus
   try {
-    checkCommand(options.command[0] ?? '', options.io.env)
-    const context = { client, signals, probe, nohup, stdio }
-    const lease = await acquire(options, context)
-    status = 'code' in lease ? lease : await runCommand(lease, options, context)
+    status = await (options.attempts === undefined ? runOnce(options, context) : runWithAttempts(options, context))
   } catch (error) {
-    if (!(error instanceof StartError)) throw error
-    options.io.err(`leasehold: ${error.message}\n`)
-    status = { code: error.exitCode, signal: null }
+    status = await reportNotRun(error, options, interruption)
   } finally {
     await Promise.all([client.close(), probe.close()])
     signals.close()
@@ -116,106 +71,57 @@ export async function hold(options: RunOptions): Promise<number> {
   return exitWith(status)
 }
 
-/** Returns the lease, or else prints the reason and returns the exit status. A terminating signal cancels the wait. */
-async function acquire(
-  options: RunOptions,
-  { client, signals, probe, nohup }: RunContext,
-): Promise<Lease | ExitStatus> {
-  const stop = new AbortController()
-  let fromTerminal = Promise.resolve(false)
-  signals.onSignal = (signal) => {
-    if (!TERMINATING_SIGNALS.has(signal) || (signal === 'SIGHUP' && nohup) || stop.signal.aborted) return
-    if (signal === 'SIGINT') fromTerminal = probe.groupReceived(signal)
-    stop.abort(new Error(signal))
-  }
-  const { name, ttlMs, waitMs, holder, priority, slots } = options
-  try {
-    return await client.acquire(name, { ttl: ttlMs, wait: waitMs, holder, priority, slots, signal: stop.signal })
-  } catch (error) {
-    if (!(error instanceof LeaseholdError)) throw error
-    if (options.skipHeld && error instanceof LeaseHeldError && !stop.signal.aborted) return { code: 0, signal: null }
-    const why = stop.signal.aborted ? `interrupted by ${(stop.signal.reason as Error).message}` : error.message
-    options.io.err(`leasehold: ${name} not acquired: ${withFlagNames(why)}\n`)
-    if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN')
-      return { code: EXIT_RUN.notAllowed, signal: null }
-    // Die of SIGINT after Ctrl-C, so that a calling shell loop stops too. It would continue after any exit code.
-    return (await fromTerminal)
-      ? { code: signalExitCode('SIGINT'), signal: 'SIGINT' }
-      : { code: EXIT_RUN.notAcquired, signal: null }
-  }
+function jobOptions(options: RunOptions, { signal }: Interruption): JobOptions {
+  const { ttlMs, waitMs, holder, priority, slots, atLeastMs, attempts, expectEveryMs } = options
+  return { ttl: ttlMs, wait: waitMs, holder, priority, slots, signal, atLeastMs, attempts, expectEvery: expectEveryMs }
 }
 
-/** Runs the command under the lease. If it cannot be started, releases the lease and throws StartError. */
-async function runCommand(lease: Lease, options: RunOptions, context: RunContext): Promise<ExitStatus> {
-  const { io, atLeastMs, url } = options
-  const { name, token } = lease
-  const holdUntilMs = performance.now() + atLeastMs
-  const mark = randomBytes(8).toString('hex')
-  const credentialFile = options.credentialFile && { LEASEHOLD_CREDENTIAL_FILE: resolve(options.credentialFile) }
-  const authFiles = { ...tlsEnvironment(options.tls), ...credentialFile }
-  const env = {
-    ...io.env,
-    LEASEHOLD_TOKEN: String(token),
-    LEASEHOLD_SLOT: String(lease.slot),
-    LEASEHOLD_SLOTS: String(lease.slots),
-    LEASEHOLD_NAME: name,
-    LEASEHOLD_HOLDER: options.holder,
-    LEASEHOLD_URL: url,
-    ...authFiles,
-    // Keep the marks of enclosing runs: this command's processes belong to their trees too.
-    LEASEHOLD_RUN: [io.env.LEASEHOLD_RUN, mark].filter(Boolean).join(','),
+async function runOnce(options: RunOptions, context: RunContext): Promise<ExitStatus> {
+  const { name, io } = options
+  // A host that lacks the command must not take the lease, because the other hosts would skip the job meanwhile.
+  checkCommand(options.command[0] ?? '', io.env)
+  const lease = await context.client.acquireJob(name, jobOptions(options, context.interruption))
+  if (options.expectEveryMs !== undefined && grantOf(lease).outcomes?.recorded === undefined) {
+    const why = 'it needs every member on 0.6.0 or later, and room for a record'
+    io.err(`leasehold: --expect-every has no effect for ${name}: ${why}\n`)
   }
-  const { group = 0, session = 0, started = 0 } = readProcess(process.pid) ?? {}
-  const root = { mark, group, session, started }
-  // Start the watchdog first, so that the command is never unguarded.
-  const watchdog = new Watchdog({
-    ...root,
-    pid: 0,
-    name,
-    token,
-    shared: lease.slots > 1,
-    url,
-    release: atLeastMs === 0,
-    env: { ...authFiles, LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
-  })
-  watchdog.reportRemaining(lease.remainingMs())
-  try {
-    const child = await startCommand({ ...context, command: options.command, env }).catch(async (error: unknown) => {
-      await release(lease)
-      throw error
-    })
-    const status = waitForExit(child)
-    watchdog.setPid(child.pid!)
-    const monitor = new CommandMonitor({
-      ...context,
-      lease,
-      tree: new ProcessTree({ ...root, pid: child.pid! }),
-      watchdog,
-      io,
-    })
-    const held = await monitor.waitForExit(status)
-    monitor.close()
-    if (execFailed(await status)) {
-      await release(lease)
-      throw new StartError(options.command[0]!)
-    }
-    const restMs = holdUntilMs - performance.now()
-    const heldToEnd = await (held && restMs > 0 ? keepLease(context.client, lease, restMs) : release(lease))
-    if (held && (heldToEnd || (await wasRelinquished(lease, context.client)))) return await status
-    if (held) io.err(`leasehold: ${name} was lost before the command exited\n`)
-    return { code: EXIT_RUN.lost, signal: null }
-  } finally {
-    await watchdog.close()
-  }
+  return (await runCommand(lease, options, context)).status
 }
 
-/** Returns false if the lease had already been lost without this process noticing. */
-function release(lease: Lease): Promise<boolean> {
-  return lease.release({ timeout: RELEASE_MS_MAX }).catch(() => true)
+async function runWithAttempts(options: RunOptions, context: RunContext): Promise<ExitStatus> {
+  const { name, holder, attempts = 1, io } = options
+  const warn = (detail: string) => io.err(`leasehold: ${detail}\n`)
+  const attempt = async (lease: Lease): Promise<ExitStatus> => {
+    const number = grantOf(lease).outcomes?.recorded?.attempt ?? 1
+    const { status, error, isCutShort } = await runCommand(lease, options, context, number)
+    if (error === null) return status
+    const isLast = number >= attempts || lease.lost === 'revoked'
+    if (isLast) warn(new JobFailedError(name, { holder, error }).message)
+    else warn(`attempt ${number} of ${attempts} of ${name} failed on ${holder} with ${error}`)
+    if (!isLast && !isCutShort) throw new AttemptFailed()
+    return status.code === 0 ? exitedWith(EXIT_RUN.jobFailed) : status
+  }
+  const { value } = await context.client.runJob(name, jobOptions(options, context.interruption), attempt, warn)
+  return value ?? exitedWith(0)
 }
 
-/** Whether the command itself released or transferred the lease. */
-async function wasRelinquished({ name, token }: Lease, client: Client): Promise<boolean> {
-  const why = await client.resume(name, token).catch((error: unknown) => error)
-  return why instanceof LeaseLostError && RELINQUISHED_REASONS.has(why.reason)
+/** Prints why this process did not run the command, or did not repeat it, and returns the exit status. */
+async function reportNotRun(error: unknown, options: RunOptions, interruption: Interruption): Promise<ExitStatus> {
+  const { name, skipHeld, io } = options
+  const fail = (code: number, message: string) => {
+    io.err(`leasehold: ${message}\n`)
+    return exitedWith(code)
+  }
+  if (error instanceof StartError) return fail(error.exitCode, error.message)
+  // Another client has chosen the text of the error.
+  if (error instanceof JobFailedError) return fail(EXIT_RUN.jobFailed, printable(error.message))
+  if (!(error instanceof LeaseholdError || error instanceof AttemptFailed)) throw error
+  const { by } = interruption
+  if (skipHeld && error instanceof LeaseHeldError && by === null) return exitedWith(0)
+  const message = `${name} not acquired: ${by === null ? withFlagNames(error.message) : `interrupted by ${by}`}`
+  if (error instanceof LeaseholdError && (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN'))
+    return fail(EXIT_RUN.notAllowed, message)
+  const status = fail(EXIT_RUN.notAcquired, message)
+  // Die of SIGINT after Ctrl-C, so that a calling shell loop stops too. It would continue after any exit code.
+  return (await interruption.isFromTerminal) ? { code: signalExitCode('SIGINT'), signal: 'SIGINT' } : status
 }

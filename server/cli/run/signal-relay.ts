@@ -43,8 +43,8 @@ export interface SignalRelayDeps {
 }
 
 export class SignalRelay {
-  /** Whether a terminating signal was received. */
-  terminationRequested = false
+  /** The terminating signals that were received. */
+  readonly terminatingSignals = new Set<NodeJS.Signals>()
   readonly #options: SignalRelayDeps
   readonly #probing = new Set<NodeJS.Signals>()
   readonly #stop = (signal: NodeJS.Signals) => this.handle(signal)
@@ -63,7 +63,7 @@ export class SignalRelay {
 
   handle(signal: NodeJS.Signals): void {
     if (signal === 'SIGHUP' && this.#options.nohup) return
-    if (TERMINATING_SIGNALS.has(signal)) this.terminationRequested = true
+    if (TERMINATING_SIGNALS.has(signal)) this.terminatingSignals.add(signal)
     // An immediate repeat is the same signal, sent first to this process and then to its group.
     if (this.#probing.has(signal)) return
     this.#probing.add(signal)

@@ -13,9 +13,13 @@ const EXIT_START_FAILED = { notFound: 127, notExecutable: 126 } as const
 
 export class StartError extends Error {
   readonly exitCode: number
+  /** The error for the job's record, which must not name the file: a command line may hold secrets. */
+  readonly summary: string
   constructor(file: string, code?: string) {
     const missing = code === 'ENOENT'
-    super(`${file} cannot be run: ${missing ? 'not found' : 'not executable'}${code === undefined ? '' : ` (${code})`}`)
+    const why = `${missing ? 'not found' : 'not executable'}${code === undefined ? '' : ` (${code})`}`
+    super(`${file} cannot be run: ${why}`)
+    this.summary = missing ? 'command not found' : 'command not executable'
     this.exitCode = missing ? EXIT_START_FAILED.notFound : EXIT_START_FAILED.notExecutable
   }
 }
@@ -83,6 +87,8 @@ export interface ExitStatus {
   readonly code: number
   readonly signal: NodeJS.Signals | null
 }
+
+export const exitedWith = (code: number): ExitStatus => ({ code, signal: null })
 
 /** Whether the wrapper shell failed to start the command. It has printed the reason on stderr. */
 export const execFailed = ({ signal }: ExitStatus): boolean => signal === EXEC_FAILED_SIGNAL

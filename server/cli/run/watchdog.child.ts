@@ -71,15 +71,27 @@ async function onParentExit(state: WatchdogState): Promise<void> {
     await sleep(PROCESS_POLL_MS)
   }
   // Release the unused lease instead of letting it expire.
+  if (await releaseWithReport(state)) return
   if (state.release) await runCli(state.env, 'lease', 'release', name, '--token', String(token), '--url', url)
+}
+
+/** Returns false if only a release without an outcome can succeed. */
+async function releaseWithReport(state: WatchdogState): Promise<boolean> {
+  if (state.report === undefined || (await mayBlock(state.env))) return false
+  // An upgrade of the package removes this module's chunk.
+  const module = await import('./release-killed.js').catch(() => null)
+  return module?.releaseKilled(state, state.report.keepUntilMs - monotonicMs()) ?? false
+}
+
+/** Reading a pipe or /dev/stdin as the credential file could block this process forever. */
+async function mayBlock({ LEASEHOLD_CREDENTIAL_FILE: file }: WatchdogState['env']): Promise<boolean> {
+  return file !== undefined && !(await stat(file).catch(() => null))?.isFile()
 }
 
 /** Runs a CLI command in this process and returns its output. Imports lazily, because it is rarely needed. */
 async function runCli(env: WatchdogState['env'], ...args: string[]): Promise<string> {
   const { dispatch } = await import('../framework/dispatch.js')
-  // Reading a pipe or /dev/stdin as the credential file could block this process forever.
-  const file = env.LEASEHOLD_CREDENTIAL_FILE
-  if (file !== undefined && !(await stat(file).catch(() => null))?.isFile()) return ''
+  if (await mayBlock(env)) return ''
   let printed = ''
   const out = (text: string) => {
     printed += text

@@ -17,8 +17,13 @@ export interface WatchdogState extends TreeRoot {
   readonly url: string
   /** Environment for the watchdog's own requests to the cluster. */
   readonly env: Env
-  /** Whether to release the lease after terminating the command. */
+  /** Whether the lease may be freed at once after terminating the command. */
   readonly release: boolean
+  /**
+   * Present if the release can report the run as failed. The lease must then stay held until `keepUntilMs`, on the
+   * `monotonicMs` clock.
+   */
+  readonly report?: { readonly keepUntilMs: number } | undefined
   /** When the lease expires, on the `monotonicMs` clock. */
   readonly endMs: number
 }

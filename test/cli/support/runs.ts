@@ -10,6 +10,13 @@ export interface LeaseInfo {
   readonly holders: readonly { readonly remainingMs: number }[]
 }
 
+export interface JobInfo {
+  readonly status: string
+  readonly failures: number
+  readonly lastSuccess: string | null
+  readonly lastError: { readonly error: string; readonly holder: string } | null
+}
+
 export class Runs {
   readonly #server: () => Server
   constructor(server: () => Server) {
@@ -33,6 +40,11 @@ export class Runs {
   async lease(name: string): Promise<LeaseInfo | null> {
     const response = await fetch(`${this.#server().url}/v1/leases/${name}`)
     return response.status === 200 ? ((await response.json()) as LeaseInfo) : null
+  }
+
+  async job(name: string): Promise<JobInfo | null> {
+    const response = await fetch(`${this.#server().url}/v1/jobs/${name}`)
+    return response.status === 200 ? ((await response.json()) as JobInfo) : null
   }
 
   async history(name: string): Promise<{ type: string; renewals: number; reason: string }[]> {

@@ -1,0 +1,30 @@
+/** The settings and exit codes of `leasehold run`. */
+import type { ClientTls } from '../api/tls.js'
+import type { Io } from '../framework/command.js'
+
+/** 75 and 77 are EX_TEMPFAIL and EX_NOPERM from sysexits.h. 79 is the first code without a meaning there. */
+export const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77, jobFailed: 79 } as const
+
+export interface RunOptions {
+  readonly name: string
+  readonly ttlMs: number
+  readonly waitMs: number
+  /** Minimum time to hold the lease; 0 releases it when the command exits. */
+  readonly atLeastMs: number
+  /** The most runs for one scheduled time, among all callers. Undefined if a failed run is not repeated. */
+  readonly attempts: number | undefined
+  readonly expectEveryMs: number | undefined
+  /** Whether to exit 0 if the lease is already held. */
+  readonly skipHeld: boolean
+  readonly holder: string
+  readonly priority: number
+  readonly slots: number
+  /** Comma-separated member URLs. */
+  readonly url: string
+  /** The client name, if the user has set one. */
+  readonly client: string | undefined
+  readonly credentialFile: string | undefined
+  readonly tls: ClientTls
+  readonly command: readonly string[]
+  readonly io: Io
+}
