@@ -2,17 +2,22 @@
 
 import { onAbort } from '../util/abort.js'
 
+/** A tenure. */
+interface Holder {
+  readonly hangs: boolean
+}
+
 export class Permits {
   readonly #max: number
-  readonly #holders = new Set<object>()
-  readonly #waiting = new Map<object, () => void>()
+  readonly #holders = new Set<Holder>()
+  readonly #waiting = new Map<Holder, () => void>()
 
   constructor(max: number) {
     this.#max = max
   }
 
   /** Resolves once `holder` has a permit, or without one if the signal aborts first. */
-  async take(holder: object, signal?: AbortSignal): Promise<void> {
+  async take(holder: Holder, signal?: AbortSignal): Promise<void> {
     if (signal?.aborted) return
     let stop = (): void => {}
     await new Promise<void>((resolve) => {
@@ -27,9 +32,14 @@ export class Permits {
   }
 
   /** Does nothing if `holder` has no permit. */
-  release(holder: object): void {
+  release(holder: Holder): void {
     this.#holders.delete(holder)
     this.#serve()
+  }
+
+  /** Takes back the permits of calls that have outlasted their lease, since those may never return. */
+  releaseHanging(): void {
+    for (const holder of [...this.#holders]) if (holder.hangs) this.release(holder)
   }
 
   #serve(): void {

@@ -153,8 +153,8 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       if (!tenure.hangs) continue
       this.#tenures.delete(tenure)
       this.#hanging.add(tenure, this.#nowMs)
-      this.permits?.release(tenure)
     }
+    this.permits?.releaseHanging()
     const ttlMs = Math.min(LIMITS.ttlMsMax, Math.max(this.#args.slot.ttlMs, Math.ceil(2 * this.#turnMs)))
     this.#hanging.refresh(this.#nowMs, ttlMs)
   }
@@ -228,6 +228,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     while (this.#tenures.size > 0 && clocks.monotonicMs() < heldAtMs + DISPOSE_MS) {
       // Unlike `sleep`, this does not end when the client is closed.
       await new Promise<void>((resolve) => clocks.after(SHUTDOWN_POLL_MS, resolve).hold(true))
+      this.permits?.releaseHanging()
       if ([...this.#tenures].some(({ lease }) => lease.remainingMs() > 0)) heldAtMs = clocks.monotonicMs()
     }
   }

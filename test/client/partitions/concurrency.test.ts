@@ -32,3 +32,29 @@ testFleet('a hanging call gives up its turn when its partition expires', async (
   await cluster.advance(15_000)
   t.strictSame(await fleet.runningDuring(1_000), [1, 2])
 })
+
+testFleet('a round that hangs during a shutdown does not block the other cleanups', async (t, fleet, cluster) => {
+  const cleaned: number[] = []
+  let isHanging = false
+  const options = {
+    count: 2,
+    ttl: '2s',
+    concurrency: 1,
+    cleanup: (partition: number) => cleaned.push(partition),
+  } as const
+  await fleet.start(1, options, (partition) => (isHanging && partition === 0 ? hang() : 'idle'))
+  isHanging = true
+  await cluster.advance(300)
+  fleet.workers[0]!.stop()
+  await cluster.advance(5_000)
+  t.strictSame([cleaned, fleet.workers[0]!.outcome], [[1], 'resolved'])
+})
+
+testFleet('a cleanup that hangs after its round did gives up its turn too', async (t, fleet, cluster) => {
+  let slowRounds = 1
+  await fleet.start(1, { count: 2, ttl: '2s', concurrency: 1, cleanup: hang }, () =>
+    slowRounds-- > 0 ? fleet.sleep(4_000).then(() => 'idle') : 'idle',
+  )
+  await cluster.advance(3_000)
+  t.strictSame(await fleet.runningDuring(1_000), [0, 1])
+})
