@@ -5,7 +5,15 @@ from ._partitions.shares import partition_of
 from ._takes import Admission
 from .block import AsyncLeaseBlock, LeaseBlock
 from .client import AsyncClient, Client
-from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError, QuotaExceededError
+from .errors import (
+    InvalidArgumentError,
+    JobFailedError,
+    JobFailure,
+    LeaseHeldError,
+    LeaseholdError,
+    LeaseLostError,
+    QuotaExceededError,
+)
 from .lease import AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, Renewal
 from .lease_info import LeaseHolder, LeaseInfo
 from .limits import Assignment, KeyState, Limit, Period, PlanUsage, Subscription, Usage
@@ -32,6 +40,8 @@ __all__ = [
     "Client",
     "Decision",
     "InvalidArgumentError",
+    "JobFailedError",
+    "JobFailure",
     "KeyState",
     "Lease",
     "LeaseBlock",

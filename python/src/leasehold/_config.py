@@ -43,6 +43,12 @@ def check_name(value: str, what: str = "name") -> str:
     return value
 
 
+def check_integer(value: int, what: str, low: int, high: int) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
+        raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
+    return value
+
+
 def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = math.inf) -> float:
     """Returns a duration in seconds."""
     if isinstance(value, str):

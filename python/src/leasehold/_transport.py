@@ -133,6 +133,8 @@ class Call:
     """Returns the headers whose values change from one attempt to the next."""
     current_fields: Callable[[], dict[str, Any]] | None = None
     """The same for fields of the body."""
+    optional_fields: Callable[[], dict[str, Any]] | None = None
+    """The same for fields that a member before 0.6.0 rejects. It then becomes None, and the call is sent again."""
     attempts: int | None = None
     """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
     maybe_executed: bool = False
@@ -298,10 +300,11 @@ class Transport:
         holder: str | None,
         timeout: float,
         clock: Clock,
+        record_error_messages: bool,
     ) -> None:
         self._new_runtime, self._endpoints, self._secrets = new_runtime, endpoints, secrets
         self._server_name, self._name, self._holder = server_name, name, holder
-        self.timeout, self.clock = timeout, clock
+        self.timeout, self.clock, self.record_error_messages = timeout, clock, record_error_messages
         self._process = _ProcessState(new_runtime(), endpoints)
         self.cluster_id: str | None = None
         # Sequences are scoped to the principal, which is the name unless there is a credential.
@@ -311,8 +314,8 @@ class Transport:
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
         self.fails_open: OrderedDict[str, bool] = OrderedDict()
         """Whether a quota's `whenUnavailable` was "allow" at its last take. The least recently used come first."""
-        self.warned_jobs: set[str] = set()
-        """The names for which `run_once` has warned of a duration's unit."""
+        self.warned_jobs: set[tuple[str, str]] = set()
+        """The name and topic of each warning that `run_once` logs only once."""
 
     @property
     def _state(self) -> _ProcessState:
@@ -473,6 +476,9 @@ class Transport:
                     await self._secrets.refresh(sending.runtime, patience, force=True)
                     if self._secrets.credential != credential:
                         continue
+                if call.optional_fields is not None and reply.code == "INVALID_ARGUMENT":
+                    call.optional_fields = None
+                    continue
                 if reply.status == 401:
                     reply.body["retryable"] = self._secrets.rejection_is_retryable()
                 elif reply.status < 500:
@@ -793,7 +799,10 @@ class Transport:
         return reply
 
     def _encode(self, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
-        fields = {name: value for name, value in (call.body or {}).items() if value is not None or call.keeps_none}
+        fields = call.body or {}
+        if call.optional_fields is not None:
+            fields = {**fields, **call.optional_fields()}
+        fields = {name: value for name, value in fields.items() if value is not None or call.keeps_none}
         try:
             body = b"" if call.body is None else _JSON.encode(fields).encode()
         except (TypeError, ValueError) as error:

@@ -52,6 +52,8 @@ class Work:
     renew_for: float | None = None
     renew_until: float = -math.inf
     """On the grant's clock, which counts suspend."""
+    paused: bool = False
+    """None of its code is running, as between a leader's rounds, so it cannot overlap with another holder's."""
 
 
 @dataclass(eq=False)
@@ -102,6 +104,11 @@ class Watch:
         with lock():
             self._set_running([one for one in self._running if work not in (one, None)])
 
+    def pause_work(self, work: Work) -> None:
+        if self._grant.remaining() == 0:
+            self.update()  # As in `end_work`.
+        work.paused = True
+
     def replace_work(self, old: Work, new: Work) -> None:
         """Ends one block and starts another. It calls no listener, so the caller may hold the lock."""
         with lock():
@@ -137,6 +144,28 @@ class Watch:
             self._listeners.append(listener)
         self.update()
         return remove
+
+    def signal(self) -> LeaseLostError | None:
+        """The loss signal, if it is due. The listeners may not have it yet."""
+        with lock():
+            return self._signal(self._grant.remaining())
+
+    def _signal(self, left: float) -> LeaseLostError | None:
+        grant = self._grant
+        if left == 0 or grant.recalled:
+            return grant.loss()
+        if self._latest.renew_for is not None and (self._limit() <= 0 or self._closed):
+            return LeaseLostError(grant.name, grant.token, "expired", self.hint("expired"), left)
+        return None
+
+    def has_timed_out(self) -> bool:
+        """Whether the running work has outlasted `renew_for`, or its lease for another reason than an outage."""
+        grant = self._grant
+        with lock():
+            overran = self._latest.renew_for is not None and self._limit() <= 0
+            if grant.remaining() > 0:
+                return overran
+            return grant.loss().reason == "expired" and (overran or not grant.awaits_renewal)
 
     def hint(self, reason: str) -> str | None:
         """What to do about a loss for this reason."""
@@ -228,15 +257,12 @@ class Watch:
             if left == 0 and not self._listeners and not self._running:  # As after a normal release.
                 self._schedule(left)
                 return
-            signal = lost = grant.loss() if left == 0 else None
-            if lost is None and self._latest.renew_for is not None and (self._limit() <= 0 or self._closed):
-                signal = LeaseLostError(grant.name, grant.token, "expired", self.hint("expired"), left)
-            if lost is None and grant.recalled:
-                signal = grant.loss()
+            signal = self._signal(left)
+            lost = signal if left == 0 else None
             listeners = []
             if signal is not None:
                 listeners, self._listeners = self._listeners, []
-            warn = lost is not None and bool(self._running) and not self.warned and self._is_surprise(lost.reason)
+            warn = lost is not None and not self.warned and self._is_surprise(lost.reason)
             self.warned = self.warned or warn
             if left > 0:
                 self._send_due(left)
@@ -249,6 +275,8 @@ class Watch:
 
     def _is_surprise(self, reason: str) -> bool:
         """Without `renew_for`, the work itself finds any loss other than an expiry."""
+        if all(work.paused for work in self._running):
+            return False
         return reason == "expired" or (self._latest.renew_for is not None and reason not in ("released", "forked"))
 
     def _limit(self) -> float:

@@ -53,6 +53,7 @@ class _ClientBase:
         server_name: str | None = None,
         timeout: Duration = 5.0,
         drift: float = DRIFT_MIN,
+        record_error_messages: bool = False,
     ) -> None:
         """Connects on first use.
 
@@ -71,11 +72,17 @@ class _ClientBase:
             server_name: The name to verify in the members' certificates instead of their host names.
             timeout: Seconds for a call with all its retries, in addition to any `wait`.
             drift: The fraction of each grant's validity that is given up for clock error.
+            record_error_messages: Whether the cluster records the messages of exceptions that jobs, leaders and
+                partitions raise, besides their class and code. Everyone who may read the lease sees them.
         """
         settings = Settings(name, credential, credential_file, ca, cert, key, server_name)
         members = resolve(endpoints, settings)
         if not DRIFT_MIN <= drift < 0.5:
             raise InvalidArgumentError(f"drift must be at least {DRIFT_MIN} and below 0.5; got {drift!r}")
+        if not isinstance(record_error_messages, bool):  # "false" from a variable must not publish secrets.
+            raise InvalidArgumentError(
+                f"record_error_messages must be True or False; got {record_error_messages!r:.80}"
+            )
         timeout = check_seconds(timeout, "timeout", 0.001, 3600)
         secrets = Secrets(settings, members[0].tls)
         if self._runtime is Runtime:  # On an event loop, the first call loads them in a thread.
@@ -84,7 +91,15 @@ class _ClientBase:
             check_name(settings.name, settings.source("name"))
         # LEASEHOLD_CLIENT is not the holder, because every replica of a service has the same environment.
         self._transport = Transport(
-            self._runtime, members, secrets, settings.server_name, settings.name, name, timeout, Clock(drift)
+            self._runtime,
+            members,
+            secrets,
+            settings.server_name,
+            settings.name,
+            name,
+            timeout,
+            Clock(drift),
+            record_error_messages,
         )
         self._urls = [member.url for member in members]
 
@@ -218,15 +233,29 @@ class Client(_ClientBase):
         renew_for: Duration = DAY,
         ttl: Duration = 10.0,
         holder: str | None = None,
+        attempts: int | None = None,
+        expect_every: Duration | None = None,
     ) -> RunResult[T]:
         """Runs a scheduled job in only one of the processes that call this at about the same time. The others skip it.
 
         The lease stays held until the work has ended and `at_least` has passed, even if the work raises or the process
         dies. The call does not wait for that. To let another caller try, the work calls `lease.release()`. Raises
         `LeaseLostError` if the lease ended before the work did.
+
+        The cluster records each run's outcome. Without `attempts`, a failed run is not repeated: a later caller is
+        skipped, and gets the result's `failure`.
+
+        Args:
+            attempts: Declares the job safe to repeat, and sets the most runs for one scheduled time, among all callers:
+                1 to 100. A caller that finds the job running waits. If a run raises or its holder dies, one caller
+                repeats it after a backoff. If the last one fails, its caller raises the work's exception, and the
+                others `JobFailedError`. An interruption is a failed run too, but ends this call at once.
+            expect_every: The cluster shows the job as overdue when no success is this recent: 1 s to 400 days. Choose
+                the schedule's interval plus the longest run.
         """
         call = Callback("the work", work, ["lease"], is_async=False)
         once = partial(run_once, at_least=at_least, renew_for=renew_for, ttl=ttl, holder=holder)
+        once = partial(once, attempts=attempts, expect_every=expect_every)
         return run(once(self._transport, name, lambda grant: call(Lease(grant))))
 
     def quota(self, name: str) -> Quota:
@@ -376,10 +405,13 @@ class AsyncClient(_ClientBase):
         renew_for: Duration = DAY,
         ttl: Duration = 10.0,
         holder: str | None = None,
+        attempts: int | None = None,
+        expect_every: Duration | None = None,
     ) -> RunResult[T]:
         """See `Client.run_once`."""
         call = Callback("the work", work, ["lease"], is_async=True)
         once = partial(run_once, at_least=at_least, renew_for=renew_for, ttl=ttl, holder=holder)
+        once = partial(once, attempts=attempts, expect_every=expect_every)
         return await once(self._transport, name, lambda grant: call(AsyncLease(grant)))
 
     def quota(self, name: str) -> AsyncQuota:

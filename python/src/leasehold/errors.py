@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any, Literal
 
 from .limits import Limit, exhausted_in
@@ -69,6 +70,36 @@ class QuotaExceededError(LeaseholdError):
         self.reason = reason
         self.limits = limits
         self.exhausted = exhausted_in(limits)
+
+
+@dataclass(frozen=True)
+class JobFailure:
+    """How a run of a job failed, as the cluster recorded it."""
+
+    holder: str
+    """The holder that ran it."""
+    error: str
+    """The class and code of its exception, or "expired" if its holder died, "timeout", "revoked" or "released"."""
+    message: str | None = None
+    """The exception's message, if that holder's client has `record_error_messages`."""
+
+
+class JobFailedError(LeaseholdError):
+    """No attempt of the job's window succeeded. `failure` is the last one, or None if the job's record was deleted.
+
+    `__cause__` is what this caller's own attempt raised, if it made one.
+    """
+
+    def __init__(self, name: str, failure: JobFailure | None) -> None:
+        why = f"the last failed on {failure.holder} with {failure.error}" if failure else "its record was deleted"
+        message = f": {failure.message}" if failure and failure.message else ""
+        super().__init__("JOB_FAILED", f"no attempt of {name} succeeded; {why}{message}", executed="unknown")
+        self.failure = failure
+
+
+def is_transient(error: LeaseholdError) -> bool:
+    """Whether a request may succeed later. An acquire is lost or STALE if it or its reply was delayed for long."""
+    return error.retryable or error.code in ("STALE", "LEASE_LOST")
 
 
 def closed_error() -> LeaseholdError:

@@ -17,11 +17,12 @@ import time
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, NoReturn, TypedDict
+from typing import Any, Literal, NoReturn, TypedDict
 
 from ._activity import Operation
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import Duration, check_name, check_seconds, log, path_of
+from ._outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
 from ._runtime import call_on_loop, lock, run
 from ._sequences import RequestId
 from ._stalls import SupersededError
@@ -68,6 +69,14 @@ class Request:
     renew_for: Duration | None = None
 
 
+class JobHeldError(LeaseHeldError):
+    """The lease is held by a job's run, or kept after one. `job` is that field of the response."""
+
+    def __init__(self, detail: str, job: dict[str, Any]) -> None:
+        super().__init__(detail)
+        self.job = job
+
+
 class Grant:
     """The state and logic of one lease, shared by `Lease` and `AsyncLease`."""
 
@@ -84,6 +93,10 @@ class Grant:
         self.renewal_error: LeaseholdError | None = None
         self.failed_renewals: weakref.WeakSet[LeaseholdError] = weakref.WeakSet()
         """Unlike `renewal_error`, it is not overwritten by a concurrent renewal."""
+        self.awaits_renewal = False
+        """Whether a renewal has begun since the last one succeeded."""
+        self.outcomes: OutcomeLog | None = None
+        """None unless the acquire asked for a record, and the member knew the field."""
         self._early_renewal_at = -math.inf
         self._finished = False
         self.loop = transport.runtime.loop()
@@ -149,9 +162,21 @@ class Grant:
         with lock():
             clock = self.transport.clock
             expiry = clock.expiry(reply.sent, reply.body["remainingMs"], reply.body.get("clusterMs"))
-            self._expiry, self.renewal_error = max(self._expiry, expiry), None
+            self._expiry, self.renewal_error, self.awaits_renewal = max(self._expiry, expiry), None, False
+            if self.outcomes is not None:
+                self.outcomes.note_grant(reply.body)
             self.watch.stalls.clear()
             return self._expiry - clock.now() >= 0.001
+
+    def log_success(self) -> None:
+        if self.outcomes is not None:
+            self.outcomes.succeeded()
+
+    def log_failure(self, error: BaseException) -> None:
+        """Call it before the work's block ends. Work that has timed out may raise anything because of that."""
+        if self.outcomes is not None:
+            timed_out = self.watch.has_timed_out()
+            self.outcomes.failed(TIMEOUT if timed_out else cause_of(error, self.transport.record_error_messages))
 
     def _call(self, action: str, expect: tuple[str, ...] = (), patience: float = 1.0) -> Call:
         path = f"{path_of('leases', self.name)}/{action}"
@@ -175,6 +200,8 @@ class Grant:
         call.connect_patience = min(1.0, expires_in / 3, self.transport.timeout / 3)
         call.renewal, call.background, call.superseded = True, background, superseded
         call.not_after, call.expires, call.on_late_success = now + within, now + expires_in, on_late_success
+        if self.outcomes is not None:
+            call.optional_fields = self.outcomes.for_renewal
         reply = await self.transport.send(call, timeout)
         if reply.code == "LEASE_LOST":
             self._end_on_cluster(reply)
@@ -202,7 +229,7 @@ class Grant:
         In the background, not even a stall extends the timeout, which is the limit of `renew_for`.
         """
         left = self.check() if background else self.check_usable()
-        within, backup = min(timeout, left), Backup()
+        within, backup, self.awaits_renewal = min(timeout, left), Backup(), True
 
         def is_done() -> bool:
             return backup.renewed or self.remaining() >= enough
@@ -289,10 +316,10 @@ class Grant:
             self.activity.remove_grant(self)
         self.watch.update()
         if self._ended_on_cluster:
+            if self.outcomes is not None and self.outcomes.is_late:  # The reply no longer matters.
+                await self._send_release(min(timeout, CLEANUP_TIMEOUT), background)
             return self._kept
-        call = self._call("release")
-        call.current_fields, call.final, call.background = self._keep_fields, ("UPGRADE_PENDING",), background
-        reply = await self.transport.clean_up(call, min(timeout, self.transport.timeout))
+        reply = await self._send_release(timeout, background)
         if isinstance(reply, LeaseholdError):
             raise reply
         if reply.code == "UPGRADE_PENDING" or reply.rejects("keepMs"):
@@ -304,6 +331,13 @@ class Grant:
             self._kept, self._reason = False, reason
         self._ended_on_cluster = True
         return self._kept
+
+    async def _send_release(self, timeout: float, background: bool) -> Reply | LeaseholdError:
+        call = self._call("release")
+        call.current_fields, call.final, call.background = self._keep_fields, ("UPGRADE_PENDING",), background
+        if self.outcomes is not None:
+            call.optional_fields = self.outcomes.for_release
+        return await self.transport.clean_up(call, min(timeout, self.transport.timeout))
 
     def _keep_fields(self) -> dict[str, int | None]:
         left = self.keep_until - time.monotonic()
@@ -337,9 +371,17 @@ class Grant:
 class Acquisition:
     """One acquire. It remembers its grant, so that an exception on the way back to the caller cannot strand it."""
 
-    def __init__(self, transport: Transport, name: str, options: LeaseOptions, block: bool = False) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        name: str,
+        options: LeaseOptions,
+        block: bool = False,
+        recording: Recording | None = None,
+    ) -> None:
         """With `block`, the caller releases the grant after its work, so a drain does not."""
         self.transport, self.request, self._block = transport, Request(name, **options), block
+        self._recording = recording
         self._grant: Grant | None = None
         self.renew_for: float | None = None
         if self.request.renew_for is not None:
@@ -384,7 +426,7 @@ class Acquisition:
             call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT, abort=abort)
             may_queue = time.monotonic() < wait_end
             try:
-                grant = await _acquire_once(transport, request, call, request_id, wait_end)
+                grant = await _acquire_once(transport, request, self._recording, call, request_id, wait_end)
                 with lock():
                     transport.check_open()  # Work must not begin under a lease that cannot be renewed.
                     grant.check()
@@ -416,9 +458,15 @@ class Acquisition:
 
 
 async def _acquire_once(
-    transport: Transport, request: Request, call: Call, request_id: RequestId, wait_end: float
+    transport: Transport,
+    request: Request,
+    recording: Recording | None,
+    call: Call,
+    request_id: RequestId,
+    wait_end: float,
 ) -> Grant:
     name, call.logged = request.name, time.monotonic() >= wait_end
+    needs_record = recording is not None and _ask_for_record(call, recording)
     if call.logged:
         reply = await transport.send(call)
     else:
@@ -428,18 +476,24 @@ async def _acquire_once(
         if reply.code == "INVALID_ARGUMENT" and call.body and call.body.pop("waitForever"):
             reply = await transport.wait(call, wait_end, target)
     request_id.learn(reply, transport.cluster_id)
+    if needs_record and (reply.rejects("record") or reply.rejects("attempts")):
+        detail = f"cannot run {name} with attempts: upgrade every member to 0.6.0 or later"
+        raise LeaseholdError("UPGRADE_PENDING", detail) from reply.error()
     if reply.code == "STILL_WAITING":  # The cluster's deadline is later if its time stood still.
         raise LeaseHeldError(f"lease {name} was not granted within the wait")
     if reply.code == "LEASE_HELD":
         call.maybe_executed = False
-        raise LeaseHeldError(
-            f"lease {name}: {reply.body.get('detail')}", reply.body.get("holder"), reply.body.get("meta")
-        )
+        detail = f"lease {name}: {reply.body.get('detail')}"
+        if job := reply.body.get("job"):
+            raise JobHeldError(detail, job)
+        raise LeaseHeldError(detail, reply.body.get("holder"), reply.body.get("meta"))
     if reply.code == "LEASE_LOST":
         raise LeaseLostError(name, reply.body.get("token", 0), reply.body.get("reason", "unknown"))
     if reply.code is not None:
         raise reply.error()
     grant = Grant(transport, name, request.slots, reply)
+    if recording is not None and (needs_record or call.optional_fields is not None):
+        grant.outcomes = OutcomeLog(recording)
     # An offer needs a claim. So does a grant whose reply took so long that no validity is left.
     if reply.status == 202 or not grant.extend(reply):
         within = reply.body["claimWithinMs"] / 1000 if reply.status == 202 else grant.ttl
@@ -449,6 +503,16 @@ async def _acquire_once(
             call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
             raise
     return grant
+
+
+def _ask_for_record(call: Call, recording: Recording) -> bool:
+    """Returns whether the acquire must fail without one. Only a job with attempts cannot run on an older cluster."""
+    if recording.attempts is None:
+        call.optional_fields = recording.start_fields
+        return False
+    call.body = {**(call.body or {}), **recording.start_fields(), **recording.attempt_fields()}
+    call.final = ("UPGRADE_PENDING",)
+    return True
 
 
 async def _wait_lost(grant: Grant, timeout: Duration | None) -> LeaseLostError | None:

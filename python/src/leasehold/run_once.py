@@ -1,24 +1,37 @@
-"""`run_once()`: runs a scheduled job in one of the processes that try it at about the same time."""
+"""`run_once()`: runs a scheduled job in one of the processes that try it at about the same time.
+
+With `attempts`, a caller waits for the other callers' runs and repeats a failed one. The cluster decides who runs each
+attempt. Invariant: once a caller has seen a window, every acquire names it, so no delay makes it run the job for
+another.
+"""
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ._activity import Operation
-from ._config import Duration, check_name, check_seconds, log
+from ._callbacks import WrongKindError
+from ._config import Duration, check_integer, check_name, check_seconds, log
+from ._failures import is_from_signal_handler
+from ._outcomes import Recording
 from ._runtime import lock
-from ._transport import Transport
+from ._transport import Transport, jitter
 from ._watch import Work, check_renew_for
-from .errors import LeaseHeldError
-from .lease import Acquisition, Grant
+from .errors import JobFailedError, JobFailure, LeaseHeldError, LeaseholdError, is_transient
+from .lease import Acquisition, Grant, JobHeldError, LeaseOptions
 
 T = TypeVar("T")
 
 DAY = 86400.0
+_ATTEMPTS_MAX = 100
 _WARNED_JOBS_MAX = 1000
+# The time between a waiting caller's acquires. The longest leaves it two before a holder that has failed may retry.
+_POLL_FIRST, _POLL_MAX = 0.2, 2.0
+_TICK = 0.05  # How often a waiting caller checks whether the client is closing.
 
 
 @dataclass(frozen=True)
@@ -31,6 +44,21 @@ class RunResult(Generic[T]):
     def __bool__(self) -> bool:
         return self.ran
 
+    @property
+    def failure(self) -> JobFailure | None:
+        """If this call skipped a job whose run had failed, how it failed.
+
+        It is not a field, so `==`, `astuple` and `asdict` ignore it.
+        """
+        return vars(self).get("_failure")
+
+
+def _skipped(failure: JobFailure | None) -> RunResult[T]:
+    result: RunResult[T] = RunResult(ran=False, value=None)
+    if failure is not None:
+        vars(result)["_failure"] = failure
+    return result
+
 
 async def run_once(
     transport: Transport,
@@ -41,46 +69,155 @@ async def run_once(
     renew_for: Duration,
     ttl: Duration,
     holder: str | None,
+    attempts: int | None,
+    expect_every: Duration | None,
 ) -> RunResult[T]:
     given = {"at_least": at_least, "ttl": ttl}
-    at_least, renew_for = check_seconds(at_least, "at_least", 0, DAY), check_renew_for(renew_for)
-    # The TTL covers `at_least`, so that a crash does not cut it short.
-    ttl = max(check_seconds(ttl, "ttl", 0.1, DAY), at_least)
+    recording = Recording("job", at_least=check_seconds(at_least, "at_least", 0, DAY))
+    renew_for, ttl = check_renew_for(renew_for), check_seconds(ttl, "ttl", 0.1, DAY)
+    if attempts is None:
+        ttl = max(ttl, recording.at_least)  # So that a crash does not cut `at_least` short.
+    else:
+        recording.attempts = check_integer(attempts, "attempts", 1, _ATTEMPTS_MAX)
+    if expect_every is not None:
+        recording.expect_every = check_seconds(expect_every, "expect_every", 1, 400 * DAY)
     _warn_of_milliseconds(transport, check_name(name), given)
-    acquisition = Acquisition(transport, name, {"ttl": ttl, "holder": holder}, block=True)
-    job = Operation("job", name)
-    return await transport.activity.track(job, lambda: _run(acquisition, work, at_least, renew_for))
+    job = _Job(transport, name, {"ttl": ttl, "holder": holder}, recording, work, renew_for)
+    return await transport.activity.track(Operation("job", name), job.run)
 
 
-async def _run(
-    acquisition: Acquisition, work: Callable[[Grant], Awaitable[T]], at_least: float, renew_for: float
-) -> RunResult[T]:
-    # This is the only check: once the acquire is sent, other replicas may skip the job because of it.
-    if acquisition.transport.activity.draining:
-        return RunResult(ran=False, value=None)
-    try:
+class _Job(Generic[T]):
+    def __init__(
+        self,
+        transport: Transport,
+        name: str,
+        options: LeaseOptions,
+        recording: Recording,
+        work: Callable[[Grant], Awaitable[T]],
+        renew_for: float,
+    ) -> None:
+        self._transport, self._activity, self._pid = transport, transport.activity, os.getpid()
+        self._name, self._recording, self._work, self._renew_for = name, recording, work, renew_for
+        self._acquisition = Acquisition(transport, name, options, block=True, recording=recording)
+        self._own_error: Exception | None = None  # What this caller's latest attempt raised.
+        self._failure: JobFailure | None = None  # The latest that the cluster has reported.
+        self._polls = 0  # Since this caller's latest attempt.
+        self._has_warned_of_outage = False
+
+    async def run(self) -> RunResult[T]:
         try:
-            grant = await acquisition.acquire()
-        except LeaseHeldError:
-            return RunResult(ran=False, value=None)
-        grant.watch.start_work(Work(renew_for))
-        grant.keep_until = time.monotonic() + at_least
-        value = await work(grant)
-        await grant.finish(report_loss=True)
-        return RunResult(ran=True, value=value)
-    except BaseException:
-        await acquisition.abandon()
-        raise
+            # This is the only check: once the acquire is sent, other replicas may skip the job because of it.
+            while not self._activity.draining:
+                if isinstance(result := await self._run_or_skip(), RunResult):
+                    return result
+                await self._pause(retry_in=result)
+            if self._own_error is not None:
+                raise self._own_error
+            return _skipped(self._failure)
+        except BaseException:
+            await self._acquisition.abandon()
+            raise
+        finally:
+            self._own_error = None  # Its traceback refers to this object.
+
+    async def _run_or_skip(self) -> RunResult[T] | float:
+        """One acquire. Without a result, it returns the seconds until this caller may run the job, or 0 if unknown."""
+        try:
+            grant = await self._acquisition.acquire()
+        except LeaseHeldError as held:
+            job = held.job if isinstance(held, JobHeldError) else None
+        except LeaseholdError as error:
+            if self._recording.window == 0 or not (is_transient(error) or self._activity.draining):
+                raise
+            if not self._has_warned_of_outage:
+                log.warning("still waiting for the job %s: %s", self._name, error)
+            self._has_warned_of_outage = True
+            return 0.0
+        else:
+            return await self._attempt(grant)
+        if job is None or self._is_over(job):  # The holder of a plain lock records nothing.
+            return _skipped(self._failure)
+        return float(job["retryInMs"]) / 1000
+
+    def _is_over(self, job: dict[str, Any]) -> bool:
+        """Whether this caller skips the job. Raises if its window has failed."""
+        if job["state"] == "succeeded":
+            self._failure = None
+        elif job["error"] is not None:
+            self._failure = JobFailure(job["holder"], job["error"], job["message"])
+        if self._recording.attempts is None or job["window"] == 0:
+            return True
+        self._recording.window = job["window"]
+        if job["state"] == "failed":
+            raise JobFailedError(self._name, self._failure) from self._own_error
+        return bool(job["state"] == "succeeded")
+
+    async def _pause(self, retry_in: float) -> None:
+        poll = min(_POLL_MAX, _POLL_FIRST * 2 ** min(self._polls, 16)) * jitter.uniform(0.75, 1)
+        end = time.monotonic() + min(poll, retry_in or poll)
+        self._polls += 1
+        while not (self._activity.draining or self._transport.closed) and (left := end - time.monotonic()) > 0:
+            await self._transport.runtime.sleep(min(left, _TICK))
+        if self._pid != os.getpid():  # Greenlets and tasks survive a fork.
+            raise LeaseholdError("CLOSED", "run_once() began before a fork, and continues only in the parent")
+
+    async def _attempt(self, grant: Grant) -> RunResult[T] | float:
+        """Runs the job and releases the lease. Returns 0 if it failed, and may be tried again."""
+        recording, recorded = self._recording, grant.outcomes.recorded if grant.outcomes else None
+        grant.watch.start_work(Work(self._renew_for))
+        grant.keep_until = time.monotonic() + recording.at_least
+        recording.window, attempt = (recorded.window, recorded.attempt) if recorded else (0, 1)
+        if recording.expect_every is not None and recorded is None and _is_first(self._transport, self._name, "record"):
+            why = "that needs format 7 and room for a record"
+            log.warning("the cluster cannot tell when %s is overdue: %s", self._name, why)
+        try:
+            value = await self._run_and_log(grant)
+            await grant.finish(report_loss=True)
+            return RunResult(ran=True, value=value)
+        except Exception as error:
+            if recording.window == 0 or attempt >= (recording.attempts or 1) or self._ends_call(error):
+                raise
+            await self._acquisition.abandon()
+            self._own_error, self._polls = error, 0
+            log.warning("attempt %d of %d of %s failed", attempt, recording.attempts, self._name, exc_info=error)
+            return 0.0
+
+    def _ends_call(self, error: Exception) -> bool:
+        """Whether this caller leaves any further attempt to others. Celery's soft time limit is a signal handler."""
+        is_stopping = self._activity.draining or self._transport.closed or self._pid != os.getpid()
+        return is_stopping or isinstance(error, WrongKindError) or is_from_signal_handler(error)
+
+    async def _run_and_log(self, grant: Grant) -> T:
+        """Work that returns has succeeded, unless it had the loss signal. Every interruption is a failure."""
+        try:
+            value = await self._work(grant)
+        except BaseException as error:
+            grant.log_failure(error)
+            raise
+        signal = grant.watch.signal()
+        if signal is None or signal.reason == "released":
+            grant.log_success()
+        else:
+            grant.log_failure(signal)
+            # Without attempts, a run that ends after `renew_for` but under its lease returns its result.
+            if self._recording.window:
+                raise signal
+        return value
+
+
+def _is_first(transport: Transport, name: str, topic: str) -> bool:
+    """Whether this client has yet to warn of the topic for the job."""
+    with lock():
+        if (name, topic) in transport.warned_jobs or len(transport.warned_jobs) >= _WARNED_JOBS_MAX:
+            return False
+        transport.warned_jobs.add((name, topic))
+        return True
 
 
 def _warn_of_milliseconds(transport: Transport, name: str, durations: dict[str, Duration]) -> None:
     """A multiple of 5,000 is a usual number of milliseconds. As seconds, none up to a day is a whole hour."""
     for option, value in durations.items():
-        if isinstance(value, int | float) and value > 0 and value % 5000 == 0:
-            with lock():
-                if name in transport.warned_jobs or len(transport.warned_jobs) >= _WARNED_JOBS_MAX:
-                    return
-                transport.warned_jobs.add(name)
+        if isinstance(value, int | float) and value > 0 and value % 5000 == 0 and _is_first(transport, name, "unit"):
             log.warning(
                 "run_once %s: %s=%d is in seconds, so the job can be skipped for %.1f hours; "
                 'write "%ds" if you meant milliseconds, or "%ds" to keep it',
