@@ -116,11 +116,13 @@ class Leader:
 
     async def _lead(self, grant: Grant) -> float | None:
         """Runs one term, and releases the lease. Returns the pause before the next campaign, or None after "stop"."""
-        grant.watch.start_work(Work())
+        grant.watch.start_work(leading := Work(paused=True))
         term = grant.term = Term(grant)
         stopped, pause = False, jitter.uniform(0.5, 1.0)
         try:
-            stopped = await term.run(partial(self._run_rounds, grant, term, self._work(grant)))
+            stopped = await term.run(partial(self._run_rounds, grant, term, leading, self._work(grant)))
+            if term.canceled_by is not None and self._on_error is None:
+                log.warning("leading %s: on_lost canceled the work: %s", self._name, term.canceled_by)
             await grant.finish(report_loss=stopped)
         except Exception as error:
             if self._ends_loop(error):
@@ -134,11 +136,13 @@ class Leader:
             if not _is_loss(error, grant):
                 pause = jitter.uniform(0, min(_BACKOFF_MAX, _BACKOFF_BASE * 2 ** min(self._failures, 16)))
                 self._failures += 1
+        else:
+            if term.canceled_by and self._on_error and not self._is_caused_by_drain(term.canceled_by):
+                await self._on_error(term.canceled_by)
         return None if stopped else pause
 
-    async def _run_rounds(self, grant: Grant, term: Term, work: Round) -> bool:
+    async def _run_rounds(self, grant: Grant, term: Term, leading: Work, work: Round) -> bool:
         """Returns True if the work stopped, and False at shutdown, or if the lease was lost or could not be renewed."""
-        renew_for = self._acquisition.renew_for
         while not self._stopping:
             try:
                 term.begin_round()
@@ -146,18 +150,7 @@ class Leader:
                 if self._stopping:
                     break
                 self._transport.check_open()
-                if renew_for is None:
-                    decision = await work()
-                else:
-                    grant.watch.start_work(this_round := Work(renew_for))
-                    try:
-                        decision = await work()
-                    finally:
-                        grant.watch.end_work(this_round)
-                    # A leader whose rounds all give up on the loss signal would otherwise keep the lease.
-                    if decision == "again" and self._transport.clock.now() >= this_round.renew_until:
-                        log.warning("leading %s: a round took longer than renew_for (%g s)", self._name, renew_for)
-                        return False
+                decision = await self._run_round(grant, leading, work)
             except LeaseholdError as error:
                 if self._on_error is not None or not _is_loss(error, grant) or self._is_caused_by_drain(error):
                     raise
@@ -165,11 +158,43 @@ class Leader:
                 return False
             if decision == "stop":
                 return True
-            if decision != "again":
-                raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
             self._failures = 0
             await self._transport.runtime.sleep(0)
         return False
+
+    async def _run_round(self, grant: Grant, leading: Work, work: Round) -> Decision:
+        """Logs the round's outcome. Raises the loss signal if the round outlasted `renew_for` and did not stop."""
+        watch, renew_for = grant.watch, self._acquisition.renew_for
+        this_round = None if renew_for is None else Work(renew_for)
+        try:
+            leading.paused = False
+            if this_round is not None:
+                watch.start_work(this_round)
+            decision = await work()
+            if decision != "again" and decision != "stop":
+                raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
+            overrun = watch.signal() if decision == "again" and watch.has_timed_out() else None
+            if overrun is None:
+                grant.log_success()
+            elif this_round is None:
+                grant.log_failure(overrun)  # The lease has expired, which the next round finds.
+            else:
+                raise overrun  # A leader whose rounds all give up on the loss signal would otherwise keep the lease.
+            return decision
+        except BaseException as error:
+            if watch.has_timed_out() or self._is_failure(error, grant):
+                grant.log_failure(error)
+            raise
+        finally:
+            if this_round is not None:
+                watch.end_work(this_round)
+            watch.pause_work(leading)
+
+    def _is_failure(self, error: BaseException, grant: Grant) -> bool:
+        """A round that a loss, a shutdown or an interruption ends has not failed."""
+        if not isinstance(error, Exception) or _is_loss(error, grant):
+            return False
+        return isinstance(error, WrongKindError) or not self._ends_loop(error)
 
 
 def _is_loss(error: Exception, grant: Grant) -> bool:

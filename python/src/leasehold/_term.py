@@ -53,6 +53,8 @@ class Term:
     def __init__(self, grant: Grant) -> None:
         self._grant, self.open = grant, True
         self.task: asyncio.Task[Any] | None = asyncio.current_task() if grant.loop else None
+        self.canceled_by: LeaseLostError | None = None
+        """The signal whose callback has canceled the rounds."""
         self._callbacks: dict[_Callback, None] = {}
         self._merge_at = _MERGE_MIN
         self._called: dict[Hashable, _Callback] = {}  # In this round, by identity.
@@ -149,7 +151,7 @@ class Term:
             return await rounds()
         except asyncio.CancelledError as cancellation:
             self._absorb(cancellation)
-            log.warning("leading %s: on_lost canceled the work: %s", self._grant.name, self._signal)
+            self.canceled_by = self._signal
             return False
         except GeneratorExit:
             self.task = None  # The garbage collector is closing the coroutine, which can no longer wait.

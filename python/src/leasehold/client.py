@@ -16,6 +16,7 @@ from ._drain import close
 from ._environment import resolve
 from ._event_loop import AsyncioRuntime
 from ._lead import Leader, LeadErrorCallback
+from ._outcomes import Recording
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
 from ._partitions.worker import partitions
 from ._runtime import Runtime, run
@@ -160,15 +161,16 @@ class Client(_ClientBase):
         is renewed in the background for up to that long in each call. If the lease is lost, it campaigns again.
 
         If `work` raises, the lease is released. With `on_error`, that function gets the exception, and the next
-        campaign follows a backoff with full jitter that doubles from 0.5 s to 30 s. It also gets losses and failed
-        campaigns, and if it raises, so does this call. Without `on_error`, this call logs the exception and raises it.
+        campaign follows a backoff with full jitter that doubles from 0.5 s to 30 s. It also gets failed campaigns, and
+        a `LeaseLostError` after a loss or a call that outlasted `renew_for`. If it raises, so does this call. Without
+        `on_error`, this call logs the work's exception and raises it. The cluster records the outcome of each call.
         """
 
         async def call(lease: Lease) -> Decision:
             return work(lease)
 
         options.setdefault("wait", math.inf)
-        acquisition = Acquisition(self._transport, name, options, block=True)
+        acquisition = Acquisition(self._transport, name, options, block=True, recording=Recording("leader"))
         leader = Leader(
             acquisition,
             lambda grant: partial(call, Lease(grant)),
@@ -354,7 +356,7 @@ class AsyncClient(_ClientBase):
             return result
 
         options.setdefault("wait", math.inf)
-        acquisition = Acquisition(self._transport, name, options, block=True)
+        acquisition = Acquisition(self._transport, name, options, block=True, recording=Recording("leader"))
         leader = Leader(
             acquisition,
             lambda grant: partial(call, AsyncLease(grant)),
