@@ -114,6 +114,12 @@ class Member:
     def lease(self, name):
         return self.api("GET", f"/v1/leases/{name}")
 
+    def job(self, name):
+        return self.api("GET", f"/v1/jobs/{name}")
+
+    def last_error(self, name):
+        return (self.job(name).get("lastError") or {}).get("error")
+
     def waiters(self, name):
         return self.lease(name).get("waiters", 0)
 

@@ -1,11 +1,11 @@
-"""`partitions()`: balance, shutdown, and work that raises or hangs."""
+"""`partitions()`: balance, the calls of a tenure, and shutdown."""
 
 import asyncio
 import contextvars
 import importlib.util
 import threading
+import time
 import unittest
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest import mock
@@ -14,7 +14,6 @@ from support import HANG, Case, Stub, run_program, secure_member, shared_member,
 
 from leasehold import AsyncClient, partition_of
 from leasehold._partitions.group import Group
-from leasehold._partitions.worker import Worker
 
 
 def idle(*_):
@@ -35,7 +34,8 @@ class PartitionCase(Case):
         for name, value in {
             "shares._POLL_MIN": 0.02,
             "tenure._IDLE_MAX": 0.02,
-            "tenure._BACKOFF_BASE": 0.01,
+            "tenure._RETRY_BASE": 0.01,
+            "tenure._POLL": 0.02,
             "worker._TICK": 0.005,
             "group.CLEANUP_TIMEOUT": HANG,
         }.items():
@@ -132,7 +132,7 @@ class Balance(PartitionCase):
 class Calls(PartitionCase):
     def test_a_tenure_has_one_thread_and_survives_exceptions(self):
         variable, calls = contextvars.ContextVar("variable"), []
-        results = iter([OSError("setup"), "state", OSError("work"), None, "stop", OSError("cleanup")])
+        results = iter([OSError("setup"), "state", OSError("work"), "again", None, "stop", OSError("cleanup")])
 
         def call(partition, lease, *rest):
             calls.append(((threading.current_thread(), variable.get(), lease.token, lease.slots), rest[-1]))
@@ -145,7 +145,7 @@ class Calls(PartitionCase):
         worker.done.result(HANG)
         self.assertRegex("|".join(worker.errors), r"^0: setup\|0: work\|0: [^|]*got None\|0: cleanup$")
         self.assertEqual(len({where for where, _ in calls}), 1)
-        self.assertEqual(([last for _, last in calls[2:]], self.held()), (["state"] * 4, [0, 0]))
+        self.assertEqual(([last for _, last in calls[2:]], self.held()), (["state"] * 5, [0, 0]))
 
     def test_invalid_arguments_send_nothing(self):
         async def later(*_):
@@ -158,6 +158,7 @@ class Calls(PartitionCase):
             "name": ["n" * 248],
             "ttl": [0],
             "renew_for": [0],
+            "concurrency": [0, 1001, 1.0],
             "stop": [asyncio.Event(), threading.Event, True],
             "work": [later, lambda lease: "idle", lambda *_: (yield)],
             "cleanup": [later, "close"],
@@ -192,104 +193,49 @@ class Calls(PartitionCase):
         worker = self.start(lambda p, lease, ending, state: ending.wait() and "stop", count=1, renew_for=0.05)
         worker.reported("longer than renew_for")
 
-    def test_a_partition_that_hangs_is_tried_three_times(self):
-        unblock, tries = threading.Event(), []
+    def test_concurrency_bounds_all_calls_and_serves_partitions_in_turn(self):
+        def begin(partition):
+            running.append(partition)
+            calls.append((partition, len(running)))
+
+        def call(partition, *_):
+            begin(partition)
+            time.sleep(0.002)
+            running.remove(partition)
+            return "again"
+
+        async def async_call(partition, *_):
+            begin(partition)
+            await asyncio.sleep(0.002)
+            running.remove(partition)
+            return "again"
+
+        for function in call, async_call:
+            running, calls = [], []
+            worker = self.start(function, count=6, concurrency=2, setup=function, cleanup=function)
+            until(lambda calls=calls: {partition for partition, _ in calls[50:]} == set(range(6)))
+            worker.stop.set()
+            worker.done.result(HANG)
+            self.assertEqual((max(count for _, count in calls), worker.errors, self.held()), (2, [], [0, 0]))
+
+    def test_a_hanging_call_gives_up_its_permit_also_in_a_shutdown(self):
+        unblock, hung, cleaned = threading.Event(), [], []
 
         def work(partition, lease, ending, state):
-            if partition == 1:
-                tries.append(lease.token)
-                if not unblock.is_set():
-                    expire(lease)
-                    lease.release()
-                    unblock.wait()
-            return "idle"
+            if len(worker.owned) == 2 and not hung:
+                hung.append(lease)
+                unblock.wait()
+            return "again"
 
-        worker = self.start(work, count=2)
+        worker = SimpleNamespace(owned={})
+        worker = self.start(work, count=2, concurrency=1, cleanup=lambda partition, *_: cleaned.append(partition))
         self.addCleanup(unblock.set)
-        worker.reported("several calls for partition 1 still hang")
-        self.assertEqual((len(tries), self.held()), (3, [2, 1]))
-        unblock.set()
-        until(lambda: len(tries) > 3)
-
-    def test_a_hung_task_is_canceled_and_its_worker_leaves_for_a_while(self):
-        leases = []
-
-        async def work(partition, lease, ending, state):
-            leases.append(lease)
-            await asyncio.Event().wait()
-
-        hung = self.start(work, count=1)
-        until(lambda: leases)
-        healthy = self.start(count=1)
-        until(lambda: self.held() == [1, 2])
-        expire(leases[0])
-        until(lambda: len(leases) == 2)  # It retries once.
-        expire(leases[1])
-        hung.reported("has left the group")
-        until(lambda: healthy.owned)
-        self.assertEqual((hung.owned, len(leases), self.held()), ({}, 2, [1, 1]))
-        with mock.patch("leasehold._partitions.worker.time", SimpleNamespace(monotonic=lambda: 1e12)):
-            until(lambda: self.held() == [1, 2])
-
-    def test_a_pause_does_not_use_up_the_retry(self):
-        leases = []
-
-        async def work(partition, lease, ending, state):
-            leases.append(lease)
-            await asyncio.Event().wait()
-
-        def check_health(worker, real=Worker._check_health):
-            with mock.patch.object(worker, "group", mock.Mock(wraps=worker.group, lapsed=True)):
-                return real(worker)
-
-        hung = self.start(work, count=1)
-        until(lambda: leases)
-        self.start(count=1)
-        until(lambda: self.held() == [1, 2])
-        with mock.patch.object(Worker, "_check_health", check_health):
-            expire(leases[0])
-            until(lambda: len(leases) == 2)
-        expire(leases[1])
-        until(lambda: len(leases) == 3)
-        expire(leases[2])
-        hung.reported("has left the group")
-
-    def test_calls_that_time_out_one_after_the_other_are_retried(self):
-        rounds = []
-
-        async def work(partition, lease, ending, state):
-            rounds.append(SimpleNamespace(lease=lease, ending=ending))
-            await (asyncio.Event() if len(rounds) <= 2 else ending).wait()
-
-        slow = self.start(work, count=2)
-        until(lambda: len(rounds) == 2)
-        self.start(count=2)
-        until(lambda: any(one.ending.is_set() for one in rounds))
-        kept, moving = sorted(rounds, key=lambda one: one.ending.is_set())
-        with (
-            mock.patch.object(Group, "acquire_partitions", return_value=[]),
-            mock.patch.object(Group, "workers", autospec=True, side_effect=Group.workers) as reads,
-        ):
-            for one in (kept, moving):
-                expire(one.lease)
-                reads.reset_mock()
-                # Both workers poll a few times.
-                until(lambda: sum(n > 2 for n in Counter(call.args for call in reads.call_args_list).values()) == 2)
-        self.assertNotIn("has left the group", str(slow.errors))
-        until(lambda: len(rounds) == 3)
-
-    def test_a_worker_whose_rounds_end_only_when_asked_to_hands_over(self):
-        joined = threading.Event()
-
-        def work(partition, lease, ending, state):
-            return ending.wait() and "again" if joined.is_set() else "idle"
-
-        slow = self.start(work, count=1, renew_for=0.05)
-        until(lambda: slow.owned)
-        healthy = self.start(count=1)
-        joined.set()
-        slow.reported("has left the group")
-        until(lambda: healthy.owned)
+        until(lambda: hung)
+        worker.stop.set()
+        until(lambda: self.held() == [2, 0])
+        self.assertEqual(cleaned, [])
+        expire(hung[0])
+        until(lambda: cleaned == [1 - hung[0].slot])
 
 
 class Shutdown(PartitionCase):

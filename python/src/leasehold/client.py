@@ -190,6 +190,7 @@ class Client(_ClientBase):
         count: int,
         ttl: Duration = 10.0,
         renew_for: Duration | None = None,
+        concurrency: int | None = None,
         holder: str | None = None,
         stop: threading.Event | None = None,
         setup: Callable[[int, Lease, threading.Event], object] | None = None,
@@ -202,10 +203,13 @@ class Client(_ClientBase):
 
         Args:
             work: One round, `work(partition, lease, ending)`, with the result of any `setup` as a fourth argument.
-                `ending` is set when the round should return. If it raises, it is retried with backoff.
+                `ending` is set when the round should return. If it raises, it is retried. After three failures in a
+                row, or a timeout, the partition is released, and starts again with `setup`, perhaps on another worker.
             count: 1 to 1,000. A worker stands by while the group's oldest worker has another count.
             ttl: How long the partitions of a crashed worker stay unavailable.
             renew_for: The longest that a call may take. Set it if one can take longer than a quarter of `ttl`.
+            concurrency: The most calls of `work`, `setup` and `cleanup` that run at once: 1 to 1,000. The other
+                partitions wait their turn, and are renewed meanwhile. A call stops counting once its lease has ended.
             stop: Starts the shutdown. A signal handler may set it.
             setup: `setup(partition, lease, ending)` returns the state. It is retried like a round.
             cleanup: `cleanup(partition, lease, state)` runs before the release, and also after a loss.
@@ -218,6 +222,7 @@ class Client(_ClientBase):
             count=count,
             ttl=ttl,
             renew_for=renew_for,
+            concurrency=concurrency,
             holder=holder,
             stop=stop,
             setup=setup,
@@ -376,6 +381,7 @@ class AsyncClient(_ClientBase):
         count: int,
         ttl: Duration = 10.0,
         renew_for: Duration | None = None,
+        concurrency: int | None = None,
         holder: str | None = None,
         stop: asyncio.Event | None = None,
         setup: Callable[[int, AsyncLease, asyncio.Event], object] | None = None,
@@ -390,6 +396,7 @@ class AsyncClient(_ClientBase):
             count=count,
             ttl=ttl,
             renew_for=renew_for,
+            concurrency=concurrency,
             holder=holder,
             stop=stop,
             setup=setup,

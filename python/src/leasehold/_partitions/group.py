@@ -1,4 +1,4 @@
-"""One worker's requests to its partition group: joining, reading the workers, and acquiring free partitions.
+"""One worker's requests to its partition group: joining, reading, acquiring partitions, and reporting hanging calls.
 
 Invariant: two counts never run together. A partition is used only after a linearizable read, sent after its grant, has
 shown no holder with another count. Of two grants that coexist, the read for the later one shows the earlier.
@@ -13,10 +13,12 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
-from .._config import path_of
+from .._config import log, path_of
 from .._lanes import Lane
-from .._runtime import lock
+from .._outcomes import Cause, Recording
+from .._runtime import lock, run
 from .._timers import Workers
 from .._transport import CLEANUP_TIMEOUT, Call, Transport
 from .._watch import Work
@@ -30,10 +32,18 @@ from .shares import GROUP_SIZE_MAX, WORKERS_SUFFIX, GroupWorker, worker_meta_of,
 BATCH_MAX = 100
 _IN_FLIGHT_MAX = 16  # Each request needs a connection.
 _RENEWALS_MAX = 32
+_HANG_REPORTS_MAX = 4
 _TOKEN_MAX = 2**53 - 1
 
 NO_CALL = Work(math.inf)
 """Renews a grant under which no code of the application is running, so that there is nothing to bound."""
+
+
+class Backoff(NamedTuple):
+    seconds: float = 0.0
+    """How long the partition must not run. For `NAME/workers`, how long a new worker waits to join."""
+    failed_token: int = 0
+    """If the latest round failed, the fencing token under which it ran."""
 
 
 def standby_error(why: str) -> LeaseHeldError:
@@ -55,37 +65,42 @@ class Group:
         self._workers_name = options.name + WORKERS_SUFFIX
         self._membership: Grant | None = None
         self._permitted = False
+        self._new_since: float | None = time.monotonic()  # None once it has joined.
+        self._has_records = True  # Whether the members know of outcome records, as of the last join.
+        self._hang_reporters = Workers(_HANG_REPORTS_MAX)
+        self._hang_reports: dict[int, float] = {}  # The TTL of each queued report, by fencing token.
         # Partitions fall due together, and hundreds of threads would spend their time contending for locks.
         self._renewers, self._checkers = Workers(_RENEWALS_MAX), Workers(1)
         self._releases = Lane(_IN_FLIGHT_MAX)
         self.size = 0
         """The holders of `NAME/workers` at the last read."""
 
-    @property
-    def lapsed(self) -> bool:
-        """Whether this worker joined, and has lost its membership since."""
-        membership = self._membership
-        return membership is not None and membership.remaining() == 0
-
     async def join(self) -> int:
         """Joins unless this worker is a member. Returns the token of its membership."""
-        if self._membership is not None and not self.lapsed:
+        if self._membership is not None and self._membership.remaining() > 0:
             return self._membership.token
-        await self.workers()  # In an outage, an acquire would hold up a shutdown, and leave a cancel to repeat.
+        # In an outage, an acquire would hold up a shutdown, and leave a cancel to repeat.
+        workers = await self.workers()
         await self.leave()
         if not self._permitted:
             await self._check_permission()
+        if self._new_since is not None and workers:
+            await self._check_crashes(self._new_since)
         meta = worker_meta_of(self._options.count)
-        self._membership = await self._try_acquire(self._workers_name, GROUP_SIZE_MAX, meta)
+        self._membership = await self._try_acquire(self._workers_name, GROUP_SIZE_MAX, Recording("workers"), meta)
         if self._membership is None:
             full = f"has the maximum of {GROUP_SIZE_MAX} workers"
             why = full if self.size >= GROUP_SIZE_MAX else "is in use as another lease"
             raise standby_error(f"{self._workers_name} {why}")
+        self._new_since, self._has_records = None, self._membership.outcomes is not None
         return self._membership.token
 
-    async def leave(self) -> None:
+    async def leave(self, cause: Cause | None = None, times: int = 0) -> None:
+        """With `times`, the cause is recorded as that many failures of this worker, for operators."""
         membership, self._membership = self._membership, None
         if membership is not None:
+            if cause is not None and times > 0 and membership.outcomes is not None:
+                membership.outcomes.failed(cause, times)
             await _release(membership)
 
     async def workers(self) -> list[GroupWorker]:
@@ -93,6 +108,28 @@ class Group:
         holders, _ = await self._read(self._workers_name)
         self.size = len(holders)
         return workers_of(holders)
+
+    async def backoff_of(self, partition: int) -> Backoff:
+        return await self._read_backoff(self._options.name, partition)
+
+    def report_hang(self, partition: int, token: int, ttl: float) -> None:
+        """Does not wait. If the report is lost, the next one or its expiry corrects that."""
+        with lock():
+            # In an outage, a later report replaces the queued one.
+            is_queued = token in self._hang_reports
+            if is_queued or (
+                self._has_records and self._hang_reporters.submit(partial(self._send_hang, partition, token))
+            ):
+                self._hang_reports[token] = ttl
+
+    def _send_hang(self, partition: int, token: int) -> None:
+        with lock():
+            body = {"slot": partition, "token": token, "ttlMs": math.ceil(self._hang_reports.pop(token) * 1000)}
+        path = f"{path_of('leases', self._options.name)}/hang"
+        try:
+            run(self._transport.send(Call("POST", path, body, final=("UPGRADE_PENDING",), background=True)))
+        except LeaseholdError as error:
+            log.debug("reporting a hanging call of %s failed: %s", self._options.name, error)
 
     async def acquire_partitions(self, wanted: int) -> list[Grant]:
         """Acquires up to `wanted` free partitions, and at most one batch. `NO_CALL` renews them."""
@@ -103,7 +140,7 @@ class Group:
             if failures or self._is_stopping():
                 return
             try:
-                if grant := await self._try_acquire(self._options.name, self._options.count):
+                if grant := await self._try_acquire(self._options.name, self._options.count, Recording("partition")):
                     grant.watch.renewers, grant.watch.checkers = self._renewers, self._checkers
                     grants.append(grant)
             except LeaseholdError as error:
@@ -188,6 +225,24 @@ class Group:
                 raise standby_error(f"its count is {count}, but {name} still has a holder with a count of {one.slots}")
         return count - len(holders)
 
+    async def _check_crashes(self, since: float) -> None:
+        """Raises while a new worker must wait after a crash. Each start of a crashing worker would take a share."""
+        delay = (await self._read_backoff(self._workers_name, 0)).seconds
+        if time.monotonic() - since < delay:
+            raise standby_error(f"a worker has just crashed, so new ones join after {delay:g} s")
+
+    async def _read_backoff(self, name: str, slot: int) -> Backoff:
+        if not self._has_records:
+            return Backoff()
+        path = f"{path_of('leases', name)}/backoff?slot={slot}"
+        call = Call("GET", path, expect=("backoffMs", "failedToken"), superseded=self._is_stopping)
+        reply = await self._transport.send(call)
+        if reply.code == "ROUTE_NOT_FOUND":  # The member is older than 0.6.0.
+            return Backoff()
+        if reply.code is not None:
+            raise reply.error()
+        return Backoff(reply.body["backoffMs"] / 1000, reply.body["failedToken"])
+
     async def _check_permission(self) -> None:
         """Releases a grant that cannot exist. A standby would otherwise fail only when it is needed."""
         path = f"{path_of('leases', self._options.name)}/release"
@@ -197,10 +252,10 @@ class Group:
             raise reply.error()
         self._permitted = True
 
-    async def _try_acquire(self, name: str, slots: int, meta: str | None = None) -> Grant | None:
+    async def _try_acquire(self, name: str, slots: int, recording: Recording, meta: str | None = None) -> Grant | None:
         ttl, holder = self._options.ttl, self._options.holder
         options: LeaseOptions = {"ttl": ttl, "holder": holder, "slots": slots, "meta": meta}
-        acquisition = Acquisition(self._transport, name, options, block=True)
+        acquisition = Acquisition(self._transport, name, options, block=True, recording=recording)
         try:
             grant = await acquisition.acquire()
             grant.watch.warned = True  # The loss of a partition goes to `on_error` instead.

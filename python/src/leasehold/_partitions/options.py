@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import Literal
 
 from .._callbacks import Callback, Event, check_stop
-from .._config import Duration, check_name, check_seconds
+from .._config import Duration, check_integer, check_name, check_seconds
 from .._watch import check_renew_for
 from ..errors import InvalidArgumentError
-from .shares import WORKERS_SUFFIX, check_count
+from .shares import GROUP_SIZE_MAX, WORKERS_SUFFIX, check_count
 
 PartitionDecision = Literal["again", "idle", "stop"]
 """What follows a round: another at once, another after at most 1 s, or the shutdown of the whole worker."""
@@ -28,6 +28,7 @@ class Options:
         count: int,
         ttl: Duration,
         renew_for: Duration | None,
+        concurrency: int | None,
         holder: str | None,
         stop: Event | None,
         setup: Callable[..., object] | None,
@@ -43,6 +44,7 @@ class Options:
         self.count = check_count(count)
         self.ttl = check_seconds(ttl, "ttl", 0.1, 86400)
         self.renew_for = None if renew_for is None else check_renew_for(renew_for)
+        self.concurrency = None if concurrency is None else check_integer(concurrency, "concurrency", 1, GROUP_SIZE_MAX)
         self.holder = None if holder is None else check_name(holder, "holder")
         state = () if setup is None else ("state",)
         self.work = Callback("the work", work, ("partition", "lease", "ending", *state), is_async)

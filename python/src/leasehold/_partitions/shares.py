@@ -8,6 +8,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from .._config import check_integer
 from ..errors import InvalidArgumentError
 from ..lease_info import LeaseHolder
 
@@ -25,9 +26,7 @@ class GroupWorker:
 
 
 def check_count(count: int) -> int:
-    if isinstance(count, bool) or not isinstance(count, int) or not 1 <= count <= GROUP_SIZE_MAX:
-        raise InvalidArgumentError(f"count must be an integer from 1 to {GROUP_SIZE_MAX}; got {count!r:.80}")
-    return count
+    return check_integer(count, "count", 1, GROUP_SIZE_MAX)
 
 
 def partition_of(key: str | int | bytes, count: int) -> int:

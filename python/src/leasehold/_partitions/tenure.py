@@ -1,4 +1,7 @@
-"""One worker's ownership of one partition: `setup`, the rounds, `cleanup` and the release, in one thread or task.
+"""One worker's ownership of one partition: its backoff, `setup`, the rounds, `cleanup` and the release.
+
+It has a thread or task of its own. Three failed calls in a row end it, and so does one that outlasts its lease or
+`renew_for`.
 
 Invariants: the application's calls never overlap, and the lease is never released under one. `setup` and rounds start
 only under a valid lease. A timer renews it between the calls, but during one only for `renew_for`.
@@ -14,22 +17,29 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Literal
 
 from .._callbacks import Callback, WrongKindError
+from .._outcomes import TIMEOUT, Cause, Recorded, cause_of
 from .._runtime import lock
+from .._stalls import SupersededError
 from .._transport import jitter
 from .._watch import Work
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Grant
+from .backoffs import ERROR_BACKOFF_MAX
 from .group import NO_CALL
+from .health import FailedTenure
 
 if TYPE_CHECKING:
     from .worker import Worker
 
 _IDLE_MAX = 1.0
-_BACKOFF_BASE, _BACKOFF_MAX = 0.5, 30.0
+_FAILURES_MAX = 3
+_RETRY_BASE, _RETRY_MAX = 0.5, 2.0
+_POLL = 1.0  # How often a tenure that waits for hanging calls checks on them.
 
 
 class Tenure:
-    def __init__(self, worker: Worker, grant: Grant) -> None:
+    def __init__(self, worker: Worker, grant: Grant, inherited: Recorded) -> None:
+        """`inherited` is the result of the partition's earlier tenures."""
         self._worker, self._options, self._jobs = worker, worker.options, worker.jobs
         self.grant, self.partition = grant, grant.slot
         self._lease = self._jobs.lease(grant)
@@ -37,17 +47,24 @@ class Tenure:
         self._ended = False  # Another thread cannot set an asyncio event at once.
         self._signaled = False  # `end` has run without an interruption.
         self._wakeup = grant.transport.runtime.wakeup()
+        self._permit = grant.transport.runtime.wakeup()  # Its place among the worker's `permits`.
         self._task: asyncio.Task[object] | None = None
         self._prepared = False  # `setup` has succeeded, or would have if there were one.
         self._state: object = None
         self._pause = 0.0
-        self._first_call_at = math.inf
+        self._prepared_at = math.inf
         self._work = Work(self._options.renew_for)
         self._call_began: Literal["under the lease", "after the lease"] | None = None
-        self.failures = 0
-        """Consecutive calls that raised."""
-        self.canceled = False
-        """The worker has canceled one of its calls, whose end is therefore no sign of progress."""
+        self._has_called = False  # The current step has called `setup` or the work.
+        self._failures = inherited.failures  # The partition's consecutive failures.
+        self._own_failures = 0  # How many of them were in this tenure.
+        self._backoff_end: float | None = time.monotonic() + inherited.backoff  # None once it is over.
+        self._backoff = inherited.backoff  # What was left of it at the last check.
+        self._has_timed_out = False
+        self._has_reported_loss = False
+        self.last_call_returned = False
+        """Whether the last call of `setup` or the work ended without an exception or a cancellation."""
+        self._canceled = False
 
     @property
     def kept(self) -> bool:
@@ -59,19 +76,23 @@ class Tenure:
         return self._call_began is not None
 
     @property
-    def abandoned(self) -> bool:
+    def hangs(self) -> bool:
         """Whether a call is still running although the lease has ended."""
         return self.in_call and self.grant.remaining() == 0
 
     @property
-    def may_time_out(self) -> bool:
-        """Whether a call is running, and its lease is valid or the signal of its loss is still to come."""
-        return self.in_call and (self.grant.remaining() > 0 or not self._ended)
+    def failing(self) -> bool:
+        """Whether the partition's latest round failed, here or elsewhere, or it waits out a backoff."""
+        return self._failures > 0 or self._backoff > 0
+
+    @property
+    def failed_here(self) -> bool:
+        return self._own_failures > 0
 
     @property
     def should_cancel(self) -> bool:
         """Whether the lease was lost under the running call of a task."""
-        cancelable = self._task is not None and not self.canceled and self._call_began == "under the lease"
+        cancelable = self._task is not None and not self._canceled and self._call_began == "under the lease"
         return cancelable and self.grant.usable() == 0 and self.grant.loss().reason != "released"
 
     def end(self) -> None:
@@ -80,12 +101,17 @@ class Tenure:
         if not self._signaled:
             self._jobs.set(self._ending)
             self._wakeup.set()
+            self._permit.set()
             self._signaled = True
 
     def cancel(self) -> None:
         if self._task is not None and self.in_call:
-            self.canceled = True
+            self._canceled = True
             self._task.cancel()
+
+    def release_permit(self) -> None:
+        if (permits := self._worker.permits) is not None:
+            permits.leave(self._permit)
 
     async def run(self) -> None:
         """Returns after the release."""
@@ -93,23 +119,54 @@ class Tenure:
         stop_listening = self.grant.watch.listen(self._on_loss)
         try:
             while not self._ended and not self._worker.forked:
-                await self._attempt(self._step)
+                await self._attempt(self._step if self._backoff_end is None else self._wait_out_backoff)
+                self.release_permit()
             if self._options.cleanup is not None and self._prepared and not self._worker.forked:
-                await self._attempt(self._renew_for_cleanup)
+                await self._attempt(self._prepare_cleanup)
                 await self._attempt(self._clean_up)
         finally:
+            self.release_permit()
             self.grant.watch.end_work()
             stop_listening()
         if not self._worker.forked:
             await self._worker.group.release(self.grant)  # After a local expiry too: the cluster may still have it.
 
     def _on_loss(self, loss: LeaseLostError) -> None:
-        if loss.reason not in ("released", "forked"):
+        with lock():
+            self._count_timeout()
+            is_new, self._has_reported_loss = not self._has_reported_loss, True
+            self._ended = True
+        if is_new and loss.reason not in ("released", "forked"):
             self._worker.lost(self, loss)
         self.end()
 
+    def _count_timeout(self) -> bool:
+        """Returns whether the running call has just been found to have timed out. The caller holds the lock."""
+        if self._has_timed_out or self._call_began != "under the lease" or not self.grant.watch.has_timed_out():
+            return False
+        self._has_timed_out = True
+        self._worker.failed(self._count_failure(TIMEOUT))
+        return True
+
+    def _call_failed(self, error: Exception) -> None:
+        cause = cause_of(error, self.grant.transport.record_error_messages)
+        with lock():
+            failed = self._count_failure(cause)
+            if self._own_failures >= _FAILURES_MAX:
+                self.end()
+                self._worker.failed(failed)
+
+    def _count_failure(self, cause: Cause) -> FailedTenure:
+        self._failures += 1
+        self._own_failures += 1
+        if self.grant.outcomes is not None:
+            self.grant.outcomes.failed(cause)
+        was_healthy = self._failures == self._own_failures
+        return FailedTenure(self.partition, self.grant.token, self._failures, was_healthy, cause)
+
     async def _attempt(self, step: Callable[[], Awaitable[None]]) -> None:
         """Passes the step's exception to the worker."""
+        self._has_called = False
         try:
             try:
                 await step()
@@ -122,8 +179,9 @@ class Tenure:
         except Exception as error:
             if not self._is_interruption(error):
                 self._worker.report(error, self.partition)
-            self._pause = jitter.uniform(0, min(_BACKOFF_MAX, _BACKOFF_BASE * 2 ** min(self.failures, 16)))
-            self.failures += 1
+                if self._has_called and not self._has_timed_out:
+                    self._call_failed(error)
+            self._pause = jitter.uniform(0, min(_RETRY_MAX, _RETRY_BASE * 2 ** max(0, self._own_failures - 1)))
         except asyncio.CancelledError:
             self.end()
         except GeneratorExit:
@@ -131,20 +189,51 @@ class Tenure:
         except BaseException as error:
             self._worker.fail(error)
 
+    async def _wait_out_backoff(self) -> None:
+        """An acquire gets the lowest free partition, so a partition in backoff stays held."""
+        # Only hanging calls cause such a long backoff. It ends when they return, so the owner polls it.
+        is_polled, is_first = self._backoff > ERROR_BACKOFF_MAX, True
+        while self._backoff_end is not None and self.kept:
+            own = self._worker.own_backoff(self.partition)
+            self._backoff = max(0.0, self._backoff_end - time.monotonic(), own)
+            if self._backoff == 0:
+                break
+            if is_first and (is_polled or own > 0):
+                self._report_hangs(are_own=own > 0)
+            is_first = False
+            await self._wakeup.wait(min(self._backoff, _POLL))
+            if is_polled and self.kept:
+                with contextlib.suppress(LeaseholdError, SupersededError):
+                    backoff = await self._worker.group.backoff_of(self.partition)
+                    self._backoff_end = time.monotonic() + backoff.seconds
+        self._backoff_end = None
+
+    def _report_hangs(self, are_own: bool) -> None:
+        limit = f", or for {math.ceil(self._backoff / 60)} min" if self._backoff < 86400 else ""
+        detail = (
+            f"several calls for partition {self.partition} still hang, so it does not run until one returns{limit}; "
+            "give the work a timeout, or make it stop when `ending` is set"
+        )
+        self._worker.report(LeaseholdError("LIMIT_REACHED", detail), self.partition)
+        if are_own:  # Another worker may be able to run it.
+            self._worker.failed(FailedTenure(self.partition, self.grant.token, self._failures, False, TIMEOUT))
+
     async def _step(self) -> None:
         """Runs `setup` until it has succeeded, and then one round at a time."""
         pause, self._pause = self._pause, 0.0
         if pause > 0 and not self._ending.is_set():
             await self._wakeup.wait(pause)
-        if self._worker.is_suspended(self.partition) and self.kept:
-            self._idle()
-        elif not await self._begin_step(paused=pause > 0):
+        if (permits := self._worker.permits) is not None and not self._ended:
+            permits.enter(self._permit)
+            while self._permit not in permits.admitted and not self._ended:
+                await self._permit.wait(math.inf)
+        if not await self._begin_step(paused=pause > 0):
             self.end()
         elif self._options.setup is not None and not self._prepared:
             self._state = await self._call(self._options.setup, self._ending)
             self._prepared = True
         else:
-            self._prepared = True
+            self._prepared, self._prepared_at = True, min(self._prepared_at, time.monotonic())
             await self._round()
 
     async def _begin_step(self, paused: bool) -> bool:
@@ -160,13 +249,11 @@ class Tenure:
                     break
                 if grant.remaining() >= (grant.ttl / 2 if renews_early else needed):
                     self._begin_call()
+                    self._has_called, self.last_call_returned = True, False
                     return True
             await grant.ensure(needed)
             renews_early = False
         return False
-
-    def _idle(self) -> None:
-        self._pause = min(_IDLE_MAX, self.grant.ttl / 8)
 
     async def _round(self) -> None:
         state = () if self._options.setup is None else (self._state,)
@@ -174,12 +261,25 @@ class Tenure:
         if decision == "stop":
             self._worker.stop()
         elif decision == "idle":
-            self._idle()
+            self._pause = min(_IDLE_MAX, self.grant.ttl / 8)
         elif decision != "again" and self.kept:
             raise InvalidArgumentError(f'the work must return "again", "idle" or "stop"; got {decision!r:.80}')
-        self.failures = 0
+        if not self._has_timed_out and not self._worker.forked:
+            with self._worker.gate, lock():
+                self._failures = self._own_failures = 0
+                self.grant.log_success()
+                if self.kept:  # Work that only ends when it is asked to says nothing about the worker.
+                    self._worker.succeeded(self.partition, time.monotonic() - self._prepared_at)
 
-    async def _renew_for_cleanup(self) -> None:
+    async def _prepare_cleanup(self) -> None:
+        if (permits := self._worker.permits) is not None:
+            permits.enter(self._permit)
+            while self._permit not in permits.admitted and not self._worker.forked:
+                try:
+                    await self._permit.wait(_POLL)
+                except asyncio.CancelledError:
+                    await self._jobs.absorb_cancellation()
+                self._worker.release_permits_of_hangs()  # In a shutdown, no poll does that.
         with contextlib.suppress(LeaseholdError):
             await self.grant.ensure(self.grant.ttl / 4)
 
@@ -194,21 +294,25 @@ class Tenure:
             self._worker.report(error, self.partition)
 
     def _begin_call(self) -> None:
-        self._first_call_at = min(self._first_call_at, time.monotonic())
         self.grant.watch.replace_work(NO_CALL, self._work)
         self._call_began = "under the lease" if self.grant.usable() > 0 else "after the lease"
 
     async def _call(self, callback: Callback, *args: object) -> object:
         """Follows `_begin_call`, with no wait between them."""
         try:
-            return await callback(self.partition, self._lease, *args)
+            result = await callback(self.partition, self._lease, *args)
+            if self._has_called:
+                self.last_call_returned = not self._canceled
+            return result
         finally:
             if not self._worker.forked:  # In a child, the gate may be held by a thread that it did not inherit.
                 with self._worker.gate, lock():
-                    if callback is self._options.work and self.kept:  # Ending only when asked to is no progress.
-                        self._worker.progressed(self.partition, time.monotonic() - self._first_call_at)
+                    # A call that holds the GIL, or finds the loss itself, ends before the timer has signaled it.
+                    loss = self.grant.watch.signal() if self._count_timeout() else None
                     self._call_began = None
                     self.grant.watch.replace_work(self._work, NO_CALL)
+                if loss is not None:
+                    self._on_loss(loss)
 
     def _is_interruption(self, error: Exception) -> bool:
         """Work that raises because its tenure is ending has not failed."""

@@ -2,12 +2,6 @@
 
 Safety rests on the partitions' leases alone, so an outdated view of the group costs only balance. The caller's thread
 or task only supervises, so an exception from a signal handler or a cancellation interrupts no request and no work.
-
-| health  | entered when                                            | for a while, the worker |
-|---------|---------------------------------------------------------|-------------------------|
-| working | a round ends in time, or an abandoned call returns      | keeps its share         |
-| suspect | a call times out, or only suspended partitions are left | acquires nothing        |
-| stuck   | it is suspect, and has no partition left that can run   | stays out of the group  |
 """
 
 from __future__ import annotations
@@ -18,27 +12,29 @@ import math
 import os
 import time
 from functools import partial
-from typing import Literal
 
 from .._activity import Operation
+from .._lanes import Lane
+from .._outcomes import TIMEOUT, Recorded
 from .._runtime import lock
 from .._stalls import SupersededError
 from .._transport import CLEANUP_TIMEOUT, Transport, jitter
-from ..errors import LeaseholdError, LeaseLostError
+from ..errors import LeaseholdError, LeaseLostError, is_transient
 from ..lease import Grant
 from .group import BATCH_MAX, Group, standby_error
+from .hanging_calls import HangingCalls
+from .health import FailedTenure, Health
 from .jobs import AsyncioJobs, Jobs
 from .options import Options
 from .reporter import Reporter
 from .shares import poll_seconds, share_of
 from .tenure import Tenure
 
-# How long a partition is suspended after its latest abandoned call, by their number. Each may hold a connection.
-_SUSPENDED = (0.0, 0.0, 0.0, 300.0, 3600.0, math.inf)
 _RECOVERED = 300.0  # Once a tenure has worked for this long, the partition's earlier hangs no longer count.
-# A stuck worker first tries again after the longer of these. The delay grows until a round ends in time.
-_REJOIN_MIN, _REJOIN_TTLS = 60.0, 6
+_TURN_POLLS = 3  # A turn, and the report of a hanging call, last at least this many of the longest intervals of polls.
+_HANG_TTL_MAX = 86400.0
 _TICK = 0.05  # `stop` is polled: `Event.wait` takes a lock, on which a signal handler's `set` would deadlock.
+_ABSENT = "nothing succeeds on it, so it has left the group to let others try, and returns after a backoff"
 
 
 async def partitions(transport: Transport, options: Options) -> None:
@@ -54,15 +50,15 @@ class Worker:
         self.gate = _thread.RLock()
         """Tenures take it before the shared lock, so that a renewal waits behind one of them, not a thousand."""
         self.group = Group(transport, options, self.jobs, self.is_stopping)
+        self.permits = None if options.concurrency is None else Lane(options.concurrency)
+        """Bounds the running calls. Tenures get a permit in the order in which they ask."""
         self._reporter = Reporter(options, self.jobs)
         self._tenures: set[Tenure] = set()  # All that have not finished.
         self._lost: set[Tenure] = set()  # Those that have had the loss signal.
-        self._abandoned: dict[int, dict[Tenure, float]] = {}  # By partition, when leases ended under calls.
-        self._counted: set[Tenure] = set()  # Those that have been added to it.
-        self._health: Literal["working", "suspect", "stuck"] = "working"
-        self._health_until = -math.inf
-        self._times_stuck = 0
-        self._retried: set[str] = set()  # The causes of timeouts after which it has tried again at once.
+        self._hung: set[Tenure] = set()  # Those that have been added to `_hanging`.
+        self._hanging = HangingCalls(self.group.report_hang)
+        self._health = Health()
+        self._timed_out_at = -math.inf  # When a call last outlasted its lease or `renew_for`.
         self._problem: str | None = None  # The error of the last poll, so that a lasting one is reported once.
         self._poll_wakeup = transport.runtime.wakeup()
         self._polling = False
@@ -101,26 +97,30 @@ class Worker:
             self._stopping = True  # The application may clear the event again.
         return self._stopping or self._transport.closed or self.forked
 
-    def is_suspended(self, partition: int) -> bool:
-        """Whether so many earlier calls for this partition still hang that no other may start."""
-        return partition in self._abandoned and self._suspended_for(partition) > 0
-
-    def _suspended_for(self, partition: int) -> float:
+    def own_backoff(self, partition: int) -> float:
+        """How long the partition must not run because of this worker's own hanging calls."""
         with lock():
-            times = self._abandoned.get(partition, {}).values()
-            return max(times, default=-math.inf) + _SUSPENDED[min(len(times), len(_SUSPENDED) - 1)] - time.monotonic()
+            return self._hanging.backoff(partition, time.monotonic())
 
-    def progressed(self, partition: int, ran: float) -> None:
-        """A round has returned or raised in time, `ran` seconds into its tenure."""
+    def succeeded(self, partition: int, ran: float) -> None:
+        """A round has succeeded, `ran` seconds after the tenure's setup."""
         with lock():
-            self._health, self._times_stuck = "working", 0
-            self._retried.clear()
+            self._health.succeeded(partition)
+            self._timed_out_at = -math.inf
             if ran >= _RECOVERED:
-                self._abandoned.pop(partition, None)
+                self._hanging.forget(partition)
 
-    def _timed_out(self) -> None:
-        if self._health != "stuck":
-            self._health, self._health_until = "suspect", time.monotonic() + self.options.ttl
+    def failed(self, tenure: FailedTenure) -> None:
+        with lock():
+            self._health.failed(tenure, time.monotonic())
+            if tenure.cause is TIMEOUT:
+                self._timed_out_at = time.monotonic()
+
+    def release_permits_of_hangs(self) -> None:
+        with lock():
+            for tenure in self._tenures:
+                if tenure.hangs:
+                    tenure.release_permit()
 
     def stop(self) -> None:
         """No further round starts. The supervisor ends the tenures."""
@@ -141,8 +141,6 @@ class Worker:
         with lock():
             if tenure in self._tenures:
                 self._lost.add(tenure)
-            if tenure.in_call and loss.reason == "expired":
-                self._timed_out()
         if not self._transport.closed:
             self.report(loss, tenure.partition)
 
@@ -174,7 +172,7 @@ class Worker:
                     if isinstance(error, GeneratorExit) or (repeated and not isinstance(error, asyncio.CancelledError)):
                         raise
                     self.fail(error)
-                if self._polling or not all(tenure.abandoned for tenure in self._unfinished()):
+                if self._polling or not all(tenure.hangs for tenure in self._unfinished()):
                     deadline = time.monotonic() + CLEANUP_TIMEOUT
                 if time.monotonic() >= deadline or self._activity.finished:
                     for tenure in self._unfinished():
@@ -204,97 +202,105 @@ class Worker:
             await self._poll_wakeup.wait(poll_seconds(self.group.size, jitter.random()))
 
     def _poll_failed(self, error: LeaseholdError) -> None:
-        # An acquire is lost or STALE if it or its reply was delayed for long.
-        if not error.retryable and error.code not in ("STALE", "LEASE_LOST"):
+        if not is_transient(error):
             raise error
         problem = str(error) if error.code == "LEASE_HELD" else error.code
         if problem != self._problem:
             self.report(error, None)
         self._problem = problem
 
+    @property
+    def _turn(self) -> float:
+        return _TURN_POLLS * poll_seconds(self.group.size, 1)
+
     async def _balance(self) -> bool:
         """One poll. Returns True if the next should follow at once."""
-        self._check_health()
-        if self._health == "stuck":
-            await self._stay_out()
+        self._track_hangs()
+        await self._stay_out()
         token = await self.group.join()
         workers = await self.group.workers()
         if all(worker.token != token for worker in workers):
             # The membership was revoked. The partitions continue until the next poll has joined again.
             await self.group.leave()
             return False
-        kept = self._check_health()
+        with lock():
+            self._track_hangs()
+            kept = [tenure for tenure in self._tenures if tenure.kept]
+            may_work = any(not tenure.failing for tenure in kept)
+            must_leave = self._health.has_failed and not may_work and len(workers) > 1
+            reason = self._health.leave(time.monotonic(), self._turn) if must_leave else None
+        if reason is not None:
+            self._end_tenures()
+            await self.group.leave(*reason)
+            raise standby_error(_ABSENT)
         wanted = share_of(workers, token) - len(kept)
         if wanted < 0:
             self._shed(kept, -wanted)
         if (active := workers[0].count) != (count := self.options.count):
             raise standby_error(f"its count is {count}, and it starts once older workers with {active} have left")
-        # The other partitions may be about to expire too, and acquiring each again would keep it from healthy workers.
-        if wanted <= 0 or (self._health != "working" and time.monotonic() < self._health_until):
+        # The other partitions may be about to time out too, and acquiring each again would keep them from others.
+        if wanted <= 0 or (may_work and time.monotonic() < self._timed_out_at + self.options.ttl):
             return False
         grants = await self.group.acquire_partitions(wanted)
-        self._check_health()
+        self._track_hangs()
         await self._start(grants)
         return len(grants) == BATCH_MAX
 
-    def _check_health(self) -> list[Tenure]:
-        """Returns the tenures that count toward the share."""
+    def _track_hangs(self) -> None:
         with lock():
-            for tenure in self._tenures - self._counted:
-                if tenure.abandoned:
-                    self._counted.add(tenure)
-                    self._abandoned.setdefault(tenure.partition, {})[tenure] = time.monotonic()
-            kept = [tenure for tenure in self._tenures if tenure.kept]
-            if any(not self.is_suspended(tenure.partition) for tenure in kept):
-                return kept
-            if kept:
-                self._timed_out()
-            # A later timeout of a call that is already running must not count as a failed retry.
-            if self._health == "suspect" and not any(tenure.may_time_out for tenure in self._tenures):
-                # A pause of the process ends the membership too, and slow work returns, or is canceled if it is a task.
-                # Each gets one retry; hung work gets none.
-                hangs = any(self._abandoned.values()) and not self.options.is_async
-                cause = "pause" if self.group.lapsed else None if hangs else "slow work"
-                if cause is not None and cause not in self._retried:
-                    self._retried.add(cause)
-                    self._health = "working"
-                else:
-                    delay = max(_REJOIN_MIN, _REJOIN_TTLS * self.options.ttl) * 2 ** min(self._times_stuck, 6)
-                    self._health, self._health_until = "stuck", time.monotonic() + delay
-                    self._times_stuck += 1
-            return kept
+            now = time.monotonic()
+            for tenure in self._tenures:
+                if tenure.hangs:
+                    tenure.release_permit()
+                    if tenure not in self._hung:
+                        self._hung.add(tenure)
+                        self._hanging.add(tenure.partition, tenure.grant.token, now)
+            self._hanging.refresh(now, min(_HANG_TTL_MAX, max(self.options.ttl, 2 * self._turn)))
 
     async def _stay_out(self) -> None:
-        """Raises unless it is time to try again. Without another worker that is at once: some partitions may work."""
-        self._end_tenures()
-        await self.group.leave()
-        can_run = not all(map(self.is_suspended, range(self.options.count)))
-        if can_run and (time.monotonic() >= self._health_until or not await self.group.workers()):
-            self._health = "working"
-        if self._health == "stuck":
-            why = "its work hangs on all of its partitions, so it has left the group, and tries again later"
-            raise standby_error(why)
+        """Raises while the worker stays out of the group."""
+        if (absence := self._health.absence) is None:
+            return
+        workers = await self.group.workers()
+        backoff = await self.group.backoff_of(absence.tenure.partition)
+        with lock():
+            self._track_hangs()
+            self._health.poll(
+                time.monotonic(),
+                turn=self._turn,
+                holds_partitions=bool(self._tenures - self._hung),
+                has_hanging_calls=not self._hanging.is_empty,
+                is_group_empty=not workers,
+                failed_token=backoff.failed_token,
+            )
+            if self._health.absence is not None:
+                raise standby_error(_ABSENT)
 
     def _shed(self, kept: list[Tenure], excess: int) -> None:
-        """Prefers partitions that do not work here, then those that can move at once, and then the newest."""
+        """Prefers partitions that have failed here, then those that can move at once, and then the newest.
 
-        def order(one: Tenure) -> tuple[int, int]:
-            rank = 0 if self.is_suspended(one.partition) else 3 if one.in_call else 1 if one.failures else 2
-            return rank, -one.grant.token
+        One that has failed only elsewhere goes last, so that it gets its turn here.
+        """
 
-        for tenure in sorted(kept, key=order)[:excess]:
-            tenure.end()
+        def rank(one: Tenure) -> int:
+            if not one.failing:
+                return 2 if one.in_call else 1
+            return 0 if (one.failed_here or self._health.has_failed_here(one.partition)) and not one.in_call else 3
+
+        with lock():
+            for tenure in sorted(kept, key=lambda one: (rank(one), -one.grant.token))[:excess]:
+                tenure.end()
+
+    def _inherited_by(self, grant: Grant) -> Recorded:
+        recorded = grant.outcomes.recorded if grant.outcomes else None
+        with lock():
+            if recorded is not None and recorded.failures == 0:
+                self._health.forget(grant.slot)
+            return recorded or self._health.own_record(grant.slot, time.monotonic())
 
     async def _start(self, grants: list[Grant]) -> None:
         for index, grant in enumerate(grants):
-            if (left := self._suspended_for(grant.slot)) > 0:
-                limit = f", or for {math.ceil(left / 60)} min" if left < math.inf else ""
-                detail = (
-                    f"several calls for partition {grant.slot} still hang, so this worker keeps it without "
-                    f"running it until one returns{limit}; make the work stop when `ending` is set"
-                )
-                self.report(LeaseholdError("LIMIT_REACHED", detail), grant.slot)
-            tenure = Tenure(self, grant)
+            tenure = Tenure(self, grant, self._inherited_by(grant))
             try:
                 with lock():
                     self._tenures.add(tenure)
@@ -312,9 +318,13 @@ class Worker:
         with lock():
             self._tenures.discard(tenure)
             self._lost.discard(tenure)
-            self._counted.discard(tenure)
-            if self._abandoned.get(tenure.partition, {}).pop(tenure, None) is not None and not tenure.canceled:
-                self._health = "working"
+            self._hung.discard(tenure)
+            if (
+                not self.forked
+                and self._hanging.remove(tenure.partition, tenure.grant.token)
+                and tenure.last_call_returned
+            ):
+                self._health.end_absence()  # The call was only slow, as behind a table lock.
 
     def _unfinished(self) -> list[Tenure]:
         with lock():

@@ -1,0 +1,179 @@
+"""The failure rule of `partitions()`: work that raises, times out or hangs."""
+
+import asyncio
+import errno
+import math
+import threading
+import time
+import unittest
+from unittest import mock
+
+from support import HANG, until
+from test_partitions import PartitionCase, expire
+
+from leasehold._outcomes import TIMEOUT
+from leasehold._partitions.backoffs import error_backoff, hang_backoff
+from leasehold._partitions.health import FailedTenure, Health
+
+
+def refuse(*_):
+    raise ConnectionRefusedError(errno.ECONNREFUSED, "password=secret")
+
+
+class Failures(PartitionCase):
+    def slot(self, partition):
+        return next((one for one in self.member.job(self.name)["slots"] if one["slot"] == partition), {})
+
+    def test_three_failures_end_the_tenure_and_the_next_starts_afresh_after_a_backoff(self):
+        calls = []
+
+        def call(kind, lease):
+            calls.append((kind, lease.token, threading.current_thread(), time.monotonic()))
+
+        def work(partition, lease, ending, state):
+            call("work", lease)
+            if lease.token == calls[0][1]:
+                refuse()
+            return "stop"
+
+        worker = self.start(
+            work,
+            count=1,
+            setup=lambda partition, lease, ending: call("setup", lease),
+            cleanup=lambda partition, lease, state: call("cleanup", lease),
+        )
+        worker.done.result(HANG)
+        kinds, tokens, threads, times = zip(*calls, strict=True)
+        self.assertEqual(kinds, ("setup", "work", "work", "work", "cleanup", "setup", "work", "cleanup"))
+        self.assertEqual((len(set(tokens)), len(set(threads)), len(worker.errors)), (2, 2, 3))
+        self.assertGreater(times[5] - times[4], 0.9)
+        job = self.member.job(self.name)
+        self.assertEqual((job["failures"], job["lastError"]["error"]), (0, "ConnectionRefusedError ECONNREFUSED"))
+        self.assertNotIn("secret", str(job))
+
+    def test_a_success_resets_the_count(self):
+        results, tokens = iter([None, None, "again", None, None, "stop"]), set()
+
+        def work(partition, lease, ending, state):
+            tokens.add(lease.token)
+            return next(results) or refuse()
+
+        self.start(work, count=1).done.result(HANG)
+        self.assertEqual(len(tokens), 1)
+
+    def test_a_broken_worker_leaves_its_partitions_to_a_healthy_one(self):
+        async def async_refuse(*_):
+            refuse()
+
+        healthy = self.start(count=2)
+        for work, options in (refuse, {}), (async_refuse, {}), (refuse, {"setup": refuse}):
+            until(lambda: len(healthy.owned) == 2)
+            with mock.patch("leasehold._partitions.health._ABSENCE", (600,)):
+                broken = self.start(work, count=2, **options)
+                broken.reported("has left the group")
+                until(lambda: len(healthy.owned) == 2)
+                self.assertEqual(self.held(), [2, 1])
+                broken.stop.set()
+                broken.done.result(HANG)
+
+    def test_a_partition_that_fails_everywhere_makes_no_worker_with_others_leave(self):
+        def work(partition, *_):
+            return refuse() if partition == 0 else "idle"
+
+        workers = [self.start(work, count=4) for _ in range(2)]
+        until(lambda: len(self.member.job(self.name).get("slots", ())) == 4 and self.slot(0)["failures"] >= 6)
+        self.assertNotIn("has left the group", str([one.errors for one in workers]))
+
+    def test_a_partition_with_three_hanging_calls_runs_nowhere_until_one_returns(self):
+        unblock, tries = threading.Event(), []
+
+        def work(partition, lease, ending, state):
+            tries.append(lease.token)
+            if len(tries) <= 3:
+                expire(lease)
+                lease.release()
+                unblock.wait()
+            return "idle"
+
+        hung = self.start(work, count=1)
+        self.addCleanup(unblock.set)
+        hung.reported("several calls for partition 0 still hang")
+        until(lambda: self.slot(0)["hangingCalls"] == 3)
+        other = self.start(count=1)
+        other.reported("still hang, so it does not run until one returns, or for 5 min")
+        self.assertEqual((len(tries), other.owned, self.held()), (3, {}, [1, 1]))
+        unblock.set()
+        until(lambda: other.owned and self.held() == [1, 2])
+
+    def test_a_hung_task_is_canceled_and_its_worker_leaves_for_a_while(self):
+        leases = []
+
+        async def work(partition, lease, ending, state):
+            leases.append(lease)
+            await asyncio.Event().wait()
+
+        hung = self.start(work, count=1)
+        until(lambda: leases)
+        healthy = self.start(count=1)
+        until(lambda: self.held() == [1, 2])
+        with mock.patch("leasehold._partitions.health._ABSENCE", (600,)):
+            expire(leases[0])
+            hung.reported("has left the group")
+            until(lambda: healthy.owned)
+            self.assertEqual((hung.owned, len(leases), self.held()), ({}, 1, [1, 1]))
+            self.assertEqual(self.member.last_error(self.name), "timeout")
+        until(lambda: self.held() == [1, 2])
+
+    def test_a_worker_whose_rounds_end_only_when_asked_to_hands_over(self):
+        joined = threading.Event()
+
+        def work(partition, lease, ending, state):
+            return ending.wait() and "again" if joined.is_set() else "idle"
+
+        slow = self.start(work, count=1, renew_for=0.05)
+        until(lambda: slow.owned)
+        healthy = self.start(count=1)
+        joined.set()
+        slow.reported("has left the group")
+        until(lambda: healthy.owned)
+        self.assertEqual(self.member.last_error(self.name), "timeout")
+
+    def test_after_a_crash_a_new_worker_waits_unless_nobody_is_working(self):
+        workers = f"{self.name}%2Fworkers"
+        first = self.start(count=2)
+        until(lambda: first.owned)
+        self.member.api("PUT", f"/v1/leases/{workers}", holder="crashes", ttlMs=1000, slots=1000, record="workers")
+        until(lambda: self.member.api("GET", f"/v1/leases/{workers}/backoff?slot=0")["backoffMs"])
+        second = self.start(count=2)
+        second.reported("a worker has just crashed, so new ones join after 2 s")
+        first.stop.set()
+        until(lambda: len(second.owned) == 2)
+
+
+class Rules(unittest.TestCase):
+    def test_the_backoffs(self):
+        self.assertEqual([error_backoff(count) for count in (0, 1, 3, 7, 8, 2**53)], [0, 0.25, 1, 16, 30, 30])
+        self.assertEqual([hang_backoff(count) for count in range(7)], [0, 0, 0, 300, 3600, math.inf, math.inf])
+
+    def absence(self, health, **facts):
+        """How many seconds it lasts, with a backoff of 1 s and a turn of 2 s, and the failures that it reports."""
+        health.failed(FailedTenure(0, token=7, failures=3, was_healthy=True, cause=TIMEOUT), now=0)
+        _, times = health.leave(now=0, turn=2)
+        usual = {"holds_partitions": False, "has_hanging_calls": False, "is_group_empty": False, "failed_token": 0}
+        for now in range(1000):
+            health.poll(now, turn=2, **{**usual, **facts})
+            if health.absence is None:
+                return now, times
+        return None
+
+    def test_an_absence_grows_until_a_round_succeeds(self):
+        health = Health()
+        self.assertEqual([self.absence(health) for _ in range(5)], [(3, 0), (15, 2), (60, 3), (120, 4), (120, 5)])
+        health.succeeded(1)
+        self.assertEqual(self.absence(health), (3, 0))
+        self.assertEqual(self.absence(Health(), has_hanging_calls=True), (60, 0))
+
+    def test_an_absence_does_not_count_if_others_fail_too_or_nobody_works(self):
+        health = Health()
+        self.assertEqual([self.absence(health, failed_token=8) for _ in range(3)], [(3, 0)] * 3)
+        self.assertEqual([self.absence(health, is_group_empty=True) for _ in range(3)], [(0, 0)] * 3)
