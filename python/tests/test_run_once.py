@@ -62,9 +62,6 @@ class RunOnce(Case):
         self.assertTrue(600_000 >= first > second > 0)
 
     def test_on_an_older_cluster_the_lease_expires(self):
-        for reply in (
-            problem(503, "UPGRADE_PENDING"),
-            problem(400, "INVALID_ARGUMENT", detail='unknown field: "keepMs"'),
-        ):
-            (keep_ms,) = self.releases(reply)
-            self.assertGreater(keep_ms, 0)
+        unknown = problem(400, "INVALID_ARGUMENT", detail='unknown field: "keepMs"')
+        for replies in ([problem(503, "UPGRADE_PENDING")], [unknown, unknown]):  # The second is without the outcome.
+            self.assertEqual([keep_ms > 0 for keep_ms in self.releases(*replies)], [True] * len(replies))

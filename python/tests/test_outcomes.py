@@ -1,0 +1,354 @@
+"""What jobs and leaders record, `attempts`, and clusters that keep no records."""
+
+import asyncio
+import dataclasses
+import errno
+import json
+import pickle
+import signal
+import socket
+import ssl
+import sys
+import threading
+import time
+import unittest
+import urllib.error
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from support import HANG, Case, Member, Stub, forward, problem, shared_member, until
+from test_partitions import expire
+
+from leasehold import AsyncClient, Client, JobFailedError, JobFailure, LeaseLostError, RunResult, _lead
+from leasehold._outcomes import Cause, cause_of
+
+NEW_FIELDS = {"record", "expectEveryMs", "attempts", "atLeastMs", "window", "runs", "failures", "error", "message"}
+
+
+class OperationalError(Exception):
+    def __init__(self, message="password=secret", **attributes):
+        super().__init__(message)
+        vars(self).update(attributes)
+
+
+def fail(*_):
+    raise OperationalError(sqlstate="28P01")
+
+
+def body_of(request):
+    return json.loads(request.partition(b"\r\n\r\n")[2] or "{}")
+
+
+class Causes(unittest.TestCase):
+    def test_the_class_and_the_code(self):
+        class BrokenError(Exception):
+            code = property(lambda self: 1 / 0)
+
+        refused, wrapper, cycle = OSError(errno.ECONNREFUSED, "secret"), RuntimeError(), RuntimeError()
+        wrapper.__cause__, cycle.__cause__ = refused, cycle
+        for error, expected in [
+            (ValueError("secret"), "ValueError"),
+            (OperationalError(pgcode="28P01"), "OperationalError 28P01"),
+            (OperationalError(code="e3q8", orig=OperationalError(sqlstate="28P01")), "OperationalError 28P01"),
+            (OperationalError(errno=2, sqlstate=None), "OperationalError 2"),
+            (OperationalError(code="password is secret"), "OperationalError"),
+            (refused, "ConnectionRefusedError ECONNREFUSED"),
+            (wrapper, "RuntimeError ECONNREFUSED"),
+            (cycle, "RuntimeError"),
+            (OSError("secret", "text"), "OSError"),
+            (socket.gaierror(socket.EAI_AGAIN, "secret"), "gaierror EAI_AGAIN"),
+            (ssl.SSLError(1, "secret"), "SSLError"),
+            (urllib.error.HTTPError("secret", 503, "", {}, None), "HTTPError 503"),
+            (SystemExit(3), "SystemExit 3"),
+            (SystemExit("secret"), "SystemExit"),
+            (BrokenError(), "BrokenError"),
+        ]:
+            self.assertEqual(cause_of(error, with_message=False), Cause(expected))
+
+    def test_a_message_is_cut_between_characters(self):
+        self.assertEqual(cause_of(ValueError("\ud800" + "ü" * 200), with_message=True).message, "?" + "ü" * 127)
+
+
+class OutcomeCase(Case):
+    def setUp(self):
+        super().setUp()
+        self.member = shared_member()
+        self.client = self.connect(self.member.url)
+
+    def once(self, work, **options):
+        return self.client.run_once(self.name, work, **{"at_least": 600, "ttl": 600, **options})
+
+    def outcome(self):
+        """The consecutive failures, the last error, and whether it has ever succeeded."""
+        job = self.member.job(self.name)
+        return job["failures"], self.member.last_error(self.name), job["lastSuccess"] is not None
+
+
+class Jobs(OutcomeCase):
+    def test_a_success_costs_no_request_and_a_plain_lock_sends_nothing_new(self):
+        proxy = Stub(self, lambda request: forward(self.member, request), close_after_response=True)
+        self.client = self.connect(proxy.url)
+        self.once(lambda lease: None, expect_every="25h")
+        self.assertEqual((self.outcome(), len(proxy.requests)), ((0, None, True), 2))
+        self.assertEqual(self.member.job(self.name)["expectEveryMs"], 25 * 3_600_000)
+        with self.client.lease(f"{self.name}-plain", ttl=600) as lease:
+            lease.renew()
+        self.assertEqual([NEW_FIELDS & set(body_of(one)) for one in proxy.requests[2:]], [set()] * 3)
+
+    def test_a_skipped_caller_gets_the_failure_in_a_result_that_compares_as_before(self):
+        self.assertRaises(OperationalError, self.once, fail, holder="a")
+        result = pickle.loads(pickle.dumps(self.once(self.fail)))
+        self.assertEqual(result.failure, JobFailure("a", "OperationalError 28P01"))
+        self.assertEqual((result, dataclasses.astuple(result)), (RunResult(False, None), (False, None)))
+        self.assertNotIn("secret", str(self.member.job(self.name)))
+
+    def test_messages_are_opt_in(self):
+        self.fails("INVALID_ARGUMENT", Client, self.member.url, record_error_messages="false")
+        self.client = self.connect(self.member.url, record_error_messages=True)
+        with self.assertRaises(OSError):
+            self.once(mock.Mock(side_effect=OSError("two\nlines\0")))
+        self.assertEqual(self.once(self.fail).failure.message, "two\nlines\0")
+
+    def test_work_that_releases_its_lease_is_recorded_too(self):
+        self.assertRaises(OperationalError, self.once, lambda lease: lease.release() and fail())
+        self.assertEqual(self.outcome(), (1, "OperationalError 28P01", False))
+        self.once(lambda lease: lease.release())
+        self.assertEqual(self.outcome(), (0, "OperationalError 28P01", True))
+
+    def test_a_run_that_outlasts_renew_for_is_a_timeout(self):
+        def work(lease):
+            return lease.wait_lost(HANG) and "late"
+
+        self.assertEqual(self.once(work, at_least=0, renew_for=0.01).value, "late")
+        self.fails("LEASE_LOST", self.once, work, renew_for=0.01, attempts=1)
+        self.assertEqual(self.outcome(), (2, "timeout", False))
+
+    def test_invalid_options(self):
+        for option, values in {"attempts": [0, 101, 2.0, True], "expect_every": [0.5, "401d"]}.items():
+            for value in values:
+                self.assertIn(option, str(self.fails("INVALID_ARGUMENT", self.once, self.fail, **{option: value})))
+
+
+class Attempts(OutcomeCase):
+    def start_waiter(self, work, **options):
+        """For the work of a running attempt. Returns once another caller waits for it."""
+        proxy = Stub(self, lambda request: forward(self.member, request), close_after_response=True)
+        client, threads = self.connect(proxy.url, name="waiter"), ThreadPoolExecutor(1)
+        self.addCleanup(threads.shutdown)
+        self.waiter_client = client
+        self.waiter = threads.submit(client.run_once, self.name, work, at_least=600, ttl=600, **options)
+        until(lambda: any("window" in body_of(one) for one in proxy.requests))
+
+    def test_a_waiter_repeats_a_failed_run_and_its_success_skips_the_others(self):
+        def work(lease):
+            self.start_waiter(lambda lease: "second", attempts=3)
+            fail()
+
+        with self.assertLogs("leasehold") as logs:
+            result = self.once(work, attempts=3)
+        self.assertEqual((result.ran, result.failure, self.waiter.result(HANG).value), (False, None, "second"))
+        self.assertRegex(logs.output[0], "attempt 1 of 3 of .* failed")
+        self.assertFalse(self.once(self.fail, attempts=3))
+
+    def test_the_last_failure_is_raised_by_every_caller(self):
+        def work(lease):
+            self.start_waiter(fail, attempts=2)
+            raise KeyError
+
+        with self.assertLogs("leasehold"):
+            error = self.fails("JOB_FAILED", self.once, work, attempts=2)
+        self.assertRaises(OperationalError, self.waiter.result, HANG)
+        self.assertIsInstance(error.__cause__, KeyError)
+        copy = pickle.loads(pickle.dumps(error))
+        self.assertEqual((type(copy), copy.failure), (JobFailedError, JobFailure("waiter", "OperationalError 28P01")))
+        self.fails("JOB_FAILED", self.once, self.fail, attempts=2)
+
+    def test_a_waiter_opens_no_window_after_a_run_that_outlasts_at_least(self):
+        self.once(lambda lease: self.start_waiter(self.fail, attempts=2), attempts=2, at_least=0)
+        self.assertFalse(self.waiter.result(HANG))
+
+    def test_a_drain_ends_a_wait(self):
+        def work(lease):
+            self.start_waiter(self.fail, attempts=2)
+            self.waiter_client.close(drain=HANG)
+            return self.waiter.result(HANG)
+
+        self.assertEqual(self.once(work, attempts=2).value, RunResult(False, None))
+
+    def test_a_lone_task_retries_by_itself(self):
+        async def work(lease):
+            tokens.append(lease.token)
+            return len(tokens) == 2 or fail()
+
+        async def main():
+            async with AsyncClient(self.member.url, timeout=HANG) as client:
+                return await client.run_once(self.name, work, at_least=600, ttl=600, attempts=2)
+
+        tokens = []
+        with self.assertLogs("leasehold"):
+            self.assertEqual(asyncio.run(main()), RunResult(True, True))
+
+    def test_an_interruption_is_a_failure_that_this_caller_does_not_repeat(self):
+        class SoftTimeLimitExceeded(Exception):
+            pass
+
+        def time_out(*_):
+            raise SoftTimeLimitExceeded
+
+        async def cancel(lease):
+            asyncio.current_task().cancel()
+            await asyncio.sleep(0)
+
+        async def main():
+            async with AsyncClient(self.member.url, timeout=HANG) as client:
+                await client.run_once(self.name, cancel, at_least=600, ttl=600, attempts=3)
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, time_out))
+        for kind, work in {
+            KeyboardInterrupt: mock.Mock(side_effect=KeyboardInterrupt),
+            SystemExit: lambda _: sys.exit(),
+            SoftTimeLimitExceeded: lambda _: signal.raise_signal(signal.SIGUSR1),
+            asyncio.CancelledError: None,
+        }.items():
+            self.name += "x"
+            with self.assertNoLogs("leasehold"), self.assertRaises(kind):
+                self.once(work, attempts=3) if work else asyncio.run(main())
+            self.assertEqual(self.outcome(), (1, kind.__name__, False))
+            self.assertEqual(self.member.job(self.name)["window"]["state"], "retrying")
+
+
+class Leaders(OutcomeCase):
+    def setUp(self):
+        super().setUp()
+        patch = mock.patch.object(_lead, "jitter", mock.Mock(uniform=lambda low, high: 0))
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    def lead(self, *steps, **options):
+        """Returns each error, with the record at that time."""
+        left, seen = iter(steps), []
+
+        def on_error(error):
+            seen.append((type(error), self.outcome()))
+
+        self.client.lead(self.name, lambda lease: next(left)(lease), ttl=600, on_error=on_error, **options)
+        return seen
+
+    def test_failures_overruns_and_successes(self):
+        seen = self.lead(fail, lambda lease: lease.wait_lost(HANG) and "again", lambda _: "stop", renew_for=0.3)
+        first, second = (1, "OperationalError 28P01", False), (2, "timeout", False)
+        self.assertEqual(seen, [(OperationalError, first), (LeaseLostError, second)])
+        self.assertEqual(self.outcome(), (0, "timeout", True))
+
+    def test_a_renewal_carries_the_success_and_an_interruption_is_no_failure(self):
+        def renew(lease):
+            lease.renew()
+            self.assertEqual(self.outcome(), (0, None, True))
+            raise KeyboardInterrupt
+
+        self.assertRaises(KeyboardInterrupt, self.lead, lambda _: "again", renew)
+        self.assertEqual(self.outcome(), (0, None, True))
+
+    def test_the_claim_of_an_offer_starts_the_record(self):
+        with ThreadPoolExecutor() as threads:
+            with self.client.lease(self.name, ttl=600):
+                standby = threads.submit(self.lead, fail, lambda _: "stop")
+                until(lambda: self.member.waiters(self.name))
+            self.assertEqual(standby.result(HANG), [(OperationalError, (1, "OperationalError 28P01", False))])
+
+    @unittest.skipUnless(sys.version_info >= (3, 11), "tasks do not count their cancellations")
+    def test_on_error_gets_an_overrun_whose_callback_cancels_the_round(self):
+        async def work(lease):
+            task = asyncio.current_task()
+            lease.on_lost(lambda _: task.cancel())
+            await asyncio.sleep(HANG)
+
+        async def main():
+            stop = asyncio.Event()
+            async with AsyncClient(self.member.url, timeout=HANG) as client:
+                options = {"stop": stop, "on_error": lambda error: errors.append(error) or stop.set()}
+                await client.lead(self.name, work, ttl=600, renew_for=0.01, **options)
+
+        errors = []
+        with self.assertNoLogs("leasehold"):
+            asyncio.run(main())
+        self.assertRegex(str(errors), r"^\[LeaseLostError.*longer than renew_for")
+        self.assertEqual(self.outcome(), (1, "timeout", False))
+
+    def test_an_expiry_between_rounds_is_no_overlap(self):
+        def handle(request):
+            if b"/renew " in request:  # The lease expires while the leader waits for a response.
+                expire(leases[0])
+            return forward(self.member, request)
+
+        def work(lease):
+            leases.append(lease)
+            advance(400)
+            return "again"
+
+        advance, leases = self.fast_forward(), []
+        self.client = self.connect(Stub(self, handle, close_after_response=True).url)
+        with self.assertNoLogs("leasehold"):
+            self.assertEqual([kind for kind, _ in self.lead(work, lambda _: "stop")], [LeaseLostError])
+
+
+class OlderClusters(Case):
+    def check_released_features(self, url):
+        client = self.connect(url)
+
+        def work(lease):
+            lease.renew()
+            fail()
+
+        self.assertRaises(OperationalError, client.run_once, self.name, work, at_least=600)
+        skipped = client.run_once(self.name, self.fail, at_least=600)
+        self.assertEqual((skipped.ran, skipped.failure), (False, None))
+        with self.assertLogs("leasehold") as logs:
+            for _ in range(2):
+                self.assertTrue(client.run_once(f"{self.name}-e", lambda _: None, at_least=0, expect_every=60))
+        self.assertRegex("|".join(logs.output), "^[^|]*cannot tell when .* is overdue[^|]*$")
+        self.fails("UPGRADE_PENDING", client.run_once, f"{self.name}-a", self.fail, at_least=600, attempts=2)
+
+        with ThreadPoolExecutor() as threads:
+            with client.lease(f"{self.name}-l", ttl=600):
+                standby = threads.submit(client.lead, f"{self.name}-l", lambda lease: lease.renew() or "stop", ttl=600)
+                until(lambda: client.get(f"{self.name}-l").waiters)
+            standby.result(HANG)
+        self.assertIsNone(client.get(f"{self.name}-l"))
+
+        def fail_in_first_tenure(partition, lease, ending):
+            times.append(time.monotonic())
+            return "stop" if len(times) > 3 else fail()
+
+        # With another worker in the group, a new one asks whether it must wait.
+        client.acquire(f"{self.name}-p/workers", ttl=600, slots=1000, meta='{"count":2}')
+        times = []
+        with mock.patch("leasehold._partitions.tenure._RETRY_BASE", 0.01):
+            client.partitions(f"{self.name}-p", fail_in_first_tenure, count=2, ttl=600, on_error=lambda *_: None)
+        self.assertGreater(times[3] - times[2], 0.9)
+
+    def proxy(self, is_old):
+        """Responds like a member of 0.5.0 while `is_old()`."""
+
+        def handle(request):
+            if is_old() and any(route in request for route in (b"/backoff?", b"/hang ")):
+                return problem(404, "ROUTE_NOT_FOUND")
+            if is_old() and (unknown := NEW_FIELDS & set(body_of(request))):
+                return problem(400, "INVALID_ARGUMENT", detail=f"unknown field: {json.dumps(sorted(unknown))[1:-1]}")
+            return forward(shared_member(), request)
+
+        return Stub(self, handle, close_after_response=True).url
+
+    def test_members_that_reject_the_fields(self):
+        self.check_released_features(self.proxy(lambda: True))
+
+    def test_a_cluster_that_holds_format_6(self):
+        member = Member("--hold-format", "6")
+        self.addCleanup(member.kill)
+        self.check_released_features(member.ready().url)
+
+    def test_a_failover_to_an_older_member_keeps_and_releases_the_lease(self):
+        failed_over = threading.Event()
+        client = self.connect(self.proxy(failed_over.is_set))
+        self.assertTrue(client.run_once(self.name, lambda lease: failed_over.set() or lease.renew(), at_least=0))
+        self.assertIsNone(client.get(self.name))
