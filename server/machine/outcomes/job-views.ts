@@ -72,13 +72,14 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
   // The others remain from an earlier count, or from another use of the name.
   const records = all.filter(({ kind, slot }) => kind === last.kind && slot < last.slots)
   const kind = last.kind === 'job' || last.kind === 'leader' ? last.kind : 'group'
-  const grants = liveGrants(state, name)
+  const grants = liveGrants(state, name, last.slots)
   const succeededAtMs = maxOf(records, (record) => record.succeededAtMs)
   const slots = records.map((record) => slotView(state, record, grants.get(record.slot), succeededAtMs, wallMs))
   const workers = kind === 'group' ? workersView(state, name, wallMs) : []
   const failing = [...slots, ...workers].filter((part) => part.failing)
   const failures = (failing.length > 0 ? failing : [...slots, ...workers]).flatMap((part) => part.lastFailure ?? [])
-  const expectEveryMs = maxOf(records, (record) => record.expectEveryMs)
+  const expected = records.filter((record) => record.expectEveryMs > 0)
+  const expectEveryMs = latest(expected, ({ token }) => token)?.expectEveryMs ?? 0
   const dueAtMs = expectEveryMs === 0 ? 0 : (succeededAtMs || records[0]!.createdAtMs) + expectEveryMs
   const conditions = {
     failing: failing.length > 0,
@@ -118,11 +119,13 @@ export function jobViews(state: State, prefix: string, wallMs: number): JobView[
   return views
 }
 
-/** The grants under which work can run, by slot. */
-function liveGrants(state: State, name: string): Map<number, Lease> {
+/** The grants under which work can run, by slot. Those of an earlier, higher count do not own any of `slotCount`. */
+function liveGrants(state: State, name: string, slotCount: number): Map<number, Lease> {
   const grants = new Map<number, Lease>()
-  for (const lease of state.leases.holders(name))
-    if (lease.state === LEASE_STATE.held && !isKept(lease) && !isOver(state, lease)) grants.set(slotOf(lease), lease)
+  for (const lease of state.leases.holders(name)) {
+    const isLive = lease.state === LEASE_STATE.held && !isKept(lease) && !isOver(state, lease)
+    if (isLive && slotOf(lease) < slotCount) grants.set(slotOf(lease), lease)
+  }
   return grants
 }
 
@@ -144,7 +147,8 @@ function slotView(
     (grant !== undefined && grant.token !== record.token) ||
     (kind === 'job' && nameSucceededAtMs > (lastFailure?.atMs ?? 0))
   const failures = isOutdated ? 0 : record.failures
-  const isCurrent = grant === undefined || backoffMs > 0 || isRecent(state, record, wallMs)
+  const isWorking = grant !== undefined && !(kind === 'job' && record.runs > 0)
+  const isCurrent = !isWorking || backoffMs > 0 || isRecent(state, record, wallMs)
   return {
     slot,
     holder: grant?.holder ?? null,
