@@ -34,8 +34,8 @@ export function attempt(state: State, c: Acquire, request: RequestRecord | null)
 }
 
 /** A caller that names its window may also retry after the kept grant has expired, unless someone else has the lease. */
-function mayRetry(state: State, { name, holder, window: named }: Acquire, record: OutcomeRecord): boolean {
-  const { window, keptToken } = record
+function mayRetry(state: State, { holder, window: named }: Acquire, record: OutcomeRecord): boolean {
+  const { window } = record
   if (window?.state !== 'retrying' || (named !== undefined && named !== window.id)) return false
-  return (state.leases.firstToExpire(name)?.token ?? 0) === keptToken && retryInMs(state, record, holder) === 0
+  return retryInMs(state, record, holder) === 0
 }

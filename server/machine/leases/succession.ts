@@ -104,10 +104,10 @@ export function transferTo(state: State, lease: Lease, waiter: Waiter, principal
   offerOrFree(state, lease, waiter, 'transfer', slotOf(lease))
 }
 
-/** Releases a grant, and keeps the lease held for `keepMs` or until the grant would have expired. */
+/** Releases a grant, and keeps the lease held for `keepMs` or until the grant would have expired. A window may be longer. */
 export function releaseAndKeep(state: State, lease: Lease, keepMs: number, principal: string): void {
   const run = endRun(state, lease, 'release')
-  const endMs = run?.keptUntilMs ?? Math.min(lease.endMs, state.time.nowMs + keepMs)
+  const endMs = Math.max(run?.keptUntilMs ?? 0, Math.min(lease.endMs, state.time.nowMs + keepMs))
   keep(state, lease, { type: 'released', reason: 'released', cause: 'release', principal }, run, endMs)
 }
 
@@ -126,6 +126,7 @@ function keep(state: State, lease: Lease, how: GrantEnd, run: RunEnd | null, end
 
 /** Ends a window's kept grant without an offer to the queue. The caller must grant the next attempt at once. */
 export function removeKept(state: State, kept: Lease): void {
+  endRun(state, kept, 'release')
   addTombstone(state, kept, 'expired', null)
   state.events.emit('expired', kept, 'expired', 'release', kept.principal, false)
   state.leases.remove(kept)

@@ -1,8 +1,8 @@
 /**
  * What starts, reports and ends do to an outcome record.
  *
- * Invariants: a run or round is counted once, however often it is reported. The only failure that the cluster infers is
- * the expiry of a running grant. A record never decides who holds a lease, except through a window (windows.ts).
+ * Invariants: a run or round is counted once, however often it is reported. Outside a window (windows.ts), the only
+ * failure that the cluster infers is the expiry of a running grant, and a record never decides who holds a lease.
  */
 import {
   type EventCause,
@@ -17,7 +17,7 @@ import {
 import { type Lease, slotOf, slotsOf } from '../leases/lease.js'
 import type { State } from '../state.js'
 import type { Hang, OutcomeRecord } from './record.js'
-import { endAttempt, keptUntilMs } from './windows.js'
+import { endAttempt, holdsLease, keptUntilMs } from './windows.js'
 import { noteCrash, noteWorkerFailure } from './workers.js'
 
 /** The errors that the cluster records by itself. */
@@ -26,16 +26,23 @@ export const CLUSTER_ERRORS = { expired: 'expired', hang: 'hang', unknown: 'fail
 /** More calls than this would not lengthen the backoff. */
 const HANGS_MAX = 8
 
-/** Starts the record of a grant, unless that has happened. Returns null if the table is full. */
+/** What a record forgets when its name is used for another kind of work. */
+const FORGOTTEN = { failures: 0, lastFailure: null, backoffEndMs: 0, expectEveryMs: 0, hangs: [] } as const
+
+/**
+ * Starts the record of a grant, unless that has happened. Returns null if the table is full, or if a worker's record
+ * would replace that of another grant.
+ */
 export function startRun(state: State, lease: Lease, start: RecordStart): OutcomeRecord | null {
   const { outcomes, wallMs } = state
   const kind = start.record!
+  const started = outcomes.byToken(lease.token)
+  if (started !== undefined) return started
   const record = outcomes.open(lease.name, kind === 'workers' ? 0 : slotOf(lease), kind, wallMs)
-  if (record === null || (record.token === lease.token && record.kind === kind)) return record
+  if (record === null || holdsLease(record)) return null
   outcomes.update(record, () => {
-    if (record.kind !== kind) Object.assign(record, { kind, failures: 0, backoffEndMs: 0, expectEveryMs: 0 })
+    if (record.kind !== kind) Object.assign(record, FORGOTTEN, { kind })
     record.window = null
-    record.keptToken = 0
     record.running = kind !== 'workers'
     if (!record.running) return
     record.slots = slotsOf(lease)
@@ -56,6 +63,8 @@ export function applyReport(state: State, name: string, token: number, report: R
   if (record?.name !== name || record.token !== token || runs <= record.runs) return
   state.outcomes.update(record, () => {
     const added = runs - record.runs
+    // The report replaces the failure that its window counted for an end without one.
+    if (record.runs === 0 && record.lastFailure?.token === token) record.failures--
     record.runs = runs
     if (failures < added) succeed(state, record)
     if (failures === 0) return

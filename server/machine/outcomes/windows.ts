@@ -2,12 +2,13 @@
  * The windows of jobs with `attempts`. Between and after its runs, a kept grant holds the lease, so every other acquire
  * finds it held, and a revoke ends the window.
  *
- * | state     | on                                            | becomes                                   |
- * |-----------|-----------------------------------------------|-------------------------------------------|
- * | running   | a reported success                            | succeeded                                 |
- * | running   | a reported failure, an expiry, a bare release | retrying, or failed after the last attempt |
- * | retrying  | an acquire after the backoff                  | running                                   |
- * | either    | a revoke or a transfer                        | failed                                    |
+ * | state             | on                                            | becomes                                    |
+ * |-------------------|-----------------------------------------------|--------------------------------------------|
+ * | any               | a reported success                            | succeeded                                  |
+ * | running           | a reported failure, an expiry, a bare release | retrying, or failed after the last attempt |
+ * | running           | a canceled acquire                            | retrying, with the attempt given back      |
+ * | retrying          | an acquire after the backoff                  | running                                    |
+ * | running, retrying | a revoke or a transfer                        | failed                                     |
  *
  * Invariants: no run starts in a window that has succeeded or failed. An acquire that names a window never opens one.
  */
@@ -37,28 +38,38 @@ export function endAttempt(state: State, record: OutcomeRecord, cause: EventCaus
   const { holder, token, lastFailure } = record
   const isStopped = cause === 'revoke' || cause === 'transfer'
   if (window.state !== 'running' && !(window.state === 'retrying' && isStopped)) return
-  // The caller abandoned its acquire, so the job did not start.
-  if (cause === 'gave-up') window.attempts--
-  else
-    window.failedHolders = [...window.failedHolders.filter((one) => one !== holder), holder].slice(-FAILED_HOLDERS_MAX)
+  if (cause === 'gave-up' && record.runs === 0) {
+    // The caller abandoned its acquire, so the job did not start.
+    window.attempts--
+    window.state = 'retrying'
+    record.backoffEndMs = state.time.nowMs
+    return
+  }
+  window.failedHolders = [...window.failedHolders.filter((one) => one !== holder), holder].slice(-FAILED_HOLDERS_MAX)
   window.state = isStopped || window.attempts >= window.attemptsMax ? 'failed' : 'retrying'
-  const backoffMs = Math.min(RETRY_MS.max, RETRY_MS.first * 2 ** Math.min(window.attempts - 1, 16))
-  record.backoffEndMs = state.time.nowMs + backoffMs
-  if (cause === 'gave-up' || lastFailure?.token === token) return
+  record.backoffEndMs = state.time.nowMs + Math.min(RETRY_MS.max, RETRY_MS.first * 2 ** (window.attempts - 1))
+  if (lastFailure?.token === token) return
   record.failures++
   const error = cause === 'revoke' ? 'revoked' : 'released'
   record.lastFailure = { error, message: null, holder, token, atMs: state.wallMs }
 }
 
-/** Until when the lease stays held after a run, or null if the window is over. */
+/** Until when the lease stays held after a run, or null if the window is over. `atLeastMs` needs a run that started. */
 export function keptUntilMs(state: State, { window, backoffEndMs }: OutcomeRecord): number | null {
-  const endMs = Math.max(window!.endMs, window!.state === 'retrying' ? backoffEndMs + OTHERS_FIRST_MS + CALLERS_MS : 0)
+  const callersEndMs = window!.state === 'retrying' ? backoffEndMs + OTHERS_FIRST_MS + CALLERS_MS : 0
+  const endMs = Math.max(window!.attempts > 0 ? window!.endMs : 0, callersEndMs)
   return endMs > state.time.nowMs ? endMs : null
 }
 
-/** The time until this holder may start the next attempt. */
-export function retryInMs(state: State, { window, backoffEndMs }: OutcomeRecord, holder: string): number {
-  return Math.max(0, backoffEndMs + (window!.failedHolders.includes(holder) ? OTHERS_FIRST_MS : 0) - state.time.nowMs)
+/**
+ * The time until this holder may start the next attempt. After the kept grant has expired, someone else may have the
+ * lease. The result is then an estimate, but never 0.
+ */
+export function retryInMs(state: State, record: OutcomeRecord, holder: string): number {
+  const { name, window, keptToken, backoffEndMs } = record
+  const isTaken = keptToken === 0 && state.leases.firstToExpire(name) !== undefined
+  const startMs = backoffEndMs + (window!.failedHolders.includes(holder) ? OTHERS_FIRST_MS : 0)
+  return Math.max(isTaken ? RETRY_MS.first : 0, startMs - state.time.nowMs)
 }
 
 /** Whether the job's lease is held by its recorded run, or kept after it. */
@@ -66,7 +77,7 @@ export const holdsLease = ({ running, keptToken }: OutcomeRecord): boolean => ru
 
 type Caller = AttemptOptions & { readonly name: string; readonly holder: string }
 
-/** What a caller that did not get the lease learns about the job. Undefined if the holder records nothing. */
+/** What a caller that did not get the lease learns about the job. Undefined if the holder reports nothing. */
 export function jobHeldOf(state: State, { name, holder, window: named }: Caller): JobHeld | undefined {
   const record = state.outcomes.get(name, 0)
   const window = record?.window ?? null
@@ -75,14 +86,16 @@ export function jobHeldOf(state: State, { name, holder, window: named }: Caller)
     return describe((record?.succeededToken ?? 0) >= named ? 'succeeded' : 'failed', named, record)
   }
   if (record?.kind !== 'job' || (named === undefined && !holdsLease(record))) return undefined
-  if (window === null)
-    return describe(record.running ? 'running' : record.failures > 0 ? 'failed' : 'succeeded', 0, record)
+  if (window === null) {
+    if (record.runs > 0) return describe(record.failures > 0 ? 'failed' : 'succeeded', 0, record)
+    return record.running ? describe('running', 0, record) : undefined
+  }
   const held = describe(window.state, window.id, record)
   return window.state === 'retrying' ? { ...held, retryInMs: retryInMs(state, record, holder) } : held
 }
 
 function describe(state: JobHeld['state'], window: number, record: OutcomeRecord | undefined): JobHeld {
   const failure = state === 'retrying' || state === 'failed' ? record?.lastFailure : null
-  const { holder = null, error = null, message = null } = failure ?? {}
+  const { holder = null, error = null, message = null } = failure && failure.token >= window ? failure : {}
   return { state, window, retryInMs: 0, holder, error, message }
 }

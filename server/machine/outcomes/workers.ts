@@ -29,8 +29,9 @@ type Failed = Pick<Failure, 'error' | 'message'> & { readonly failures: number }
 export function noteWorkerFailure(state: State, name: string, token: number, failed: Failed): void {
   const record = state.outcomes.get(name, 0)
   const lease = state.leases.byToken(token)
-  if (record?.kind === 'workers' && lease?.name === name && failed.failures > 0)
-    state.outcomes.update(record, () => fail(state, record, lease, failed))
+  if (record?.kind !== 'workers' || lease?.name !== name || failed.failures === 0) return
+  const isRepeated = record.lastFailure?.token === token && failed.failures <= record.failures
+  if (!isRepeated) state.outcomes.update(record, () => fail(state, record, lease, failed))
 }
 
 function fail(state: State, record: OutcomeRecord, { holder, token }: Lease, failed: Failed): void {
