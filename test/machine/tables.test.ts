@@ -166,6 +166,7 @@ t.test('a checkpoint stores the whole state, and loading it restores the state',
       ['takes', 0],
       ['adjustments', 0],
       ['grants', 0],
+      ['outcomes', 0],
     ],
   )
   d.machine = disk.load({})
