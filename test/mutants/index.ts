@@ -8,6 +8,7 @@ import { etcdMutants } from './etcd.js'
 import { grantStateMutants } from './grant-state.js'
 import { machineMutants } from './machine.js'
 import type { Mutant } from './mutant.js'
+import { outcomeMutants } from './outcomes.js'
 import { partitionMutants } from './partitions.js'
 import { quotaMutants } from './quota.js'
 import { raftMutants } from './raft.js'
@@ -26,6 +27,7 @@ export const mutants: readonly Mutant[] = [
   ...clusterMutants,
   ...etcdMutants,
   ...machineMutants,
+  ...outcomeMutants,
   ...quotaMutants,
   ...raftMutants,
   ...recordMutants,
