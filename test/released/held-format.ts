@@ -157,6 +157,26 @@ t.test(
   },
 )
 
+t.test('a server of 0.5.0 that is upgraded with a hold records no outcomes until it is removed', async (t) => {
+  const released = new ReleasedData(6)
+  const dataPath = released.unpack('killed', scratch(t))
+  const run = async (hold: { holdFormat?: number }): Promise<string[]> => {
+    const server = await servingAt(t, released.dateMs(), { dataPath, ...hold })
+    await untilFormat(server.url, hold.holdFormat ?? 7)
+    await using client = createClient({ endpoints: [server.url], credential: ADMIN_KEY, timeout: HANG_MS })
+    const failing = client.runOnce(`job-${hold.holdFormat}`, { atLeast: '100ms' }, () =>
+      Promise.reject(new TypeError('no')),
+    )
+    await t.rejects(failing, TypeError)
+    await client.close()
+    await server.stop()
+    return unreleasedShapes(t, released, [dataPath])
+  }
+  // 0.5.0 writes this row too after a restart, but its archived data has none.
+  t.strictSame(await run({ holdFormat: 6 }), ['row of clusterevents with 6 fields'])
+  t.match((await run({})).join('\n'), /^row of outcomes/m, 'the comparison detects a record')
+})
+
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
   const released = new ReleasedData(3)
   const directories = released.unpackMembers(t, NAMES)
