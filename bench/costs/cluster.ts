@@ -26,6 +26,7 @@ export const MAXIMUM = {
   waiters: 100_000,
   tombstones: LIMITS.tombstonesMax,
   records: LIMITS.recordsPerPrincipalMax,
+  outcomes: LIMITS.outcomeRecordsMax,
   quotas: LIMITS.quotasMax,
   /** Each has a plan override, an anchor and a block. */
   quotaKeys: LIMITS.keyPlansMax,
@@ -54,6 +55,7 @@ const ROOM = {
     (
       [
         'recordsPerPrincipalMax',
+        'outcomeRecordsMax',
         'quotasMax',
         'keyPlansMax',
         'keyAnchorsMax',
@@ -102,6 +104,7 @@ export class FilledCluster {
     const cluster = new FilledCluster(sizes, await openStore(disk, { tables: [], memberId: 'n1', fatal }))
     await cluster.#fillCluster()
     await cluster.#fillLeases()
+    await cluster.#fillOutcomes()
     await cluster.#fillQuotas()
     await cluster.#fillPools()
     await cluster.#fillTeam()
@@ -196,6 +199,15 @@ export class FilledCluster {
     )
   }
 
+  /** Each job has failed once. */
+  async #fillOutcomes(): Promise<void> {
+    const first = this.machine.position.token + 1
+    await this.#fill(2 * this.sizes.outcomes, (n) => {
+      const name = scattered('nightly/', n >> 1)
+      return n % 2 === 0 ? build.acquire(name, build.JOB) : build.release(name, first + (n >> 1), build.FAILURE)
+    })
+  }
+
   /** All tenants are children of one tier, and have an allotment. */
   async #fillQuotas(): Promise<void> {
     const { quotas, quotaKeys, usageKeys } = this.sizes
@@ -233,7 +245,7 @@ export class FilledCluster {
     )
     const item = build.usageItem(this.machine, 'team/api', '')
     const kinds: readonly ((n: number) => Command)[] = [
-      (n) => build.acquire(`team/jobs/${n}`),
+      (n) => build.acquire(`team/jobs/${n}`, build.JOB),
       (n) => build.wait(`team/jobs/${n}`),
       () => build.wait('team/jobs/0'),
       (n) => build.quotaSet(`team/quotas/${n}`),

@@ -1,5 +1,6 @@
 /** The cases of every command. A client's command is authorized as at admission, and then applied. */
 import {
+  type Acquire,
   type ClientCommand,
   type Command,
   fencingToken,
@@ -83,13 +84,14 @@ const expiring = (variant: string, lifetimeMs: number, create: (id: number) => C
   },
 })
 
-const held = ({ cluster, name }: Subject) => ({
+const held = ({ cluster, name }: Subject, more: Partial<Acquire> = {}) => ({
   principal: TEAM,
   name,
-  token: fencingToken(cluster.grant(build.acquire(name))),
+  token: fencingToken(cluster.grant(build.acquire(name, more))),
 })
 const recordOf = ({ id }: Subject) => ({ principal: TEAM, scope: build.requestToken(String(id), 1).scope })
 const withRecord = ({ id }: Subject) => ({ request: build.requestToken(String(id), 1, 1) })
+const deleteJob = ({ name }: Subject) => build.jobDelete(name)
 const deleteQuota = ({ name }: Subject) => build.quotaDelete(name)
 const leave = ({ id }: Subject) => build.workerLeave('team/web', `w${id}`)
 const keyRevoke = ({ id }: Subject) => build.accessChange({ kind: 'keyRevoke', id: keyIdOf(build.keyHash(id)) })
@@ -122,9 +124,23 @@ export const COMMAND_CASES: Record<NamesWith<{ kind: 'command' | 'internal' }>, 
     applying((subject) => build.acquire(subject.name, withRecord(subject))),
     after(({ name }) => [build.acquire(name), build.wait(name)], { variant: 'that waits' }),
     busyLock,
+    applying(({ name }) => build.acquire(name, build.JOB), { variant: 'with an outcome record', undo: deleteJob }),
+    applying(({ name }) => build.acquire(name, build.ATTEMPTS), { variant: 'that opens a window', undo: deleteJob }),
   ],
-  renew: [applying((subject) => ({ op: OP.renew, ...held(subject) }))],
-  release: [applying((subject) => ({ op: OP.release, ...held(subject) }))],
+  renew: [
+    applying((subject) => ({ op: OP.renew, ...held(subject) })),
+    applying((subject) => ({ op: OP.renew, ...held(subject, { record: 'partition' }), runs: 1 }), {
+      variant: 'with a report',
+      undo: deleteJob,
+    }),
+  ],
+  release: [
+    applying((subject) => ({ op: OP.release, ...held(subject) })),
+    applying((subject) => ({ op: OP.release, ...held(subject, build.ATTEMPTS), ...build.FAILURE }), {
+      variant: 'of a failed attempt',
+      undo: deleteJob,
+    }),
+  ],
   transfer: [
     after((subject) => [build.wait(subject.name), { op: OP.transfer, ...held(subject), to: TEAM }], {
       undo: ({ name }) => build.revoke(name),
@@ -132,14 +148,11 @@ export const COMMAND_CASES: Record<NamesWith<{ kind: 'command' | 'internal' }>, 
   ],
   revoke: [after(({ name }) => [build.acquire(name), build.revoke(name)])],
   hang: [
-    applying(({ cluster, name }) => {
-      cluster.apply(build.acquire(name, { record: 'partition' }))
-      return { op: OP.hang, principal: TEAM, name, slot: 0, token: cluster.machine.position.token, ttlMs: 10_000 }
+    applying((subject) => ({ op: OP.hang, ...held(subject, { record: 'partition' }), slot: 0, ttlMs: 10_000 }), {
+      undo: deleteJob,
     }),
   ],
-  jobDelete: [
-    after(({ name }) => [build.acquire(name, { record: 'job' }), { op: OP.jobDelete, principal: TEAM, name }]),
-  ],
+  jobDelete: [after(({ name }) => [build.acquire(name, build.JOB), build.jobDelete(name)])],
   cancelWait: [
     after((subject) => [
       build.acquire(subject.name),

@@ -11,6 +11,7 @@ import {
   INTERNAL_OP,
   OP,
   type QuotaDelete,
+  type Report,
   type RequestToken,
   type UsageItem,
   VERBS,
@@ -48,13 +49,19 @@ export const acquire = (name: string, more: Partial<Acquire> = {}): Command => (
   ...more,
 })
 export const wait = (name: string, more: Partial<Acquire> = {}): Command => acquire(name, { waitMs: HOUR_MS, ...more })
-export const release = (name: string, token: number): Command => ({
+export const release = (name: string, token: number, report: Report = {}): Command => ({
   op: OP.release,
   principal: TEAM,
   name,
   token: fencingToken(token),
+  ...report,
 })
 export const revoke = (name: string): Command => ({ op: OP.revoke, ...BY_TEAM, name })
+
+export const JOB = { record: 'job' } as const
+export const ATTEMPTS = { ...JOB, attempts: 3, atLeastMs: HOUR_MS } as const
+export const FAILURE = { runs: 1, failures: 1, error: 'TypeError' } as const
+export const jobDelete = (name: string): Command => ({ op: OP.jobDelete, principal: TEAM, name })
 
 export const rate = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 1_000 }] })
 export const PER_KEY = { perKey: true, allowances: ['1000000/day'], plans: { pro: { allowances: ['2000000/day'] } } }

@@ -62,6 +62,16 @@ t.test("a change of a role with a wildcard or a group reads no other role's wait
   t.ok(reads.rows.size < 20, `${reads.rows.size} rows`)
 })
 
+t.test('a full table of outcome records is not searched for one to evict', async (t) => {
+  const count = 1_000
+  const d = new Driver({ outcomeRecordsMax: count })
+  d.at(10_000, ...times(count, (n) => build.acquire(`n${n}`, build.JOB)), build.revoke('n500'))
+  const reads = new RowReads(d.machine)
+  d.at(10_000, build.acquire('evicts', build.JOB), build.acquire('finds-no-room', build.JOB))
+  t.equal(d.machine.job('n500', 0), null)
+  t.ok(reads.rows.size < 50, `${reads.rows.size} rows`)
+})
+
 t.test('an isolated pool is read a few times, not once for each worker or shard', async (t) => {
   const d = new Driver()
   const count = 400
