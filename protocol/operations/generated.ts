@@ -539,6 +539,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.token, o.replayed],
     toObject: (v) => ({ token: v[0], replayed: v[1] }),
   },
+  'token ttlMs remainingMs replayed holder clusterMs slot slots': {
+    toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots],
+    toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7] }),
+  },
   'token ttlMs remainingMs replayed holder clusterMs slot slots recorded': {
     toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots, o.recorded],
     toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7], recorded: v[8] }),

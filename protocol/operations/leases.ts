@@ -48,6 +48,11 @@ export const GRANTED = reply({
   recorded: RECORDED_FIELD,
 })
 
+const { recorded: _, ...PLAIN_GRANT } = GRANTED.fields
+
+/** Encodes a grant without a record as GRANTED does, but faster, so that plain locks do not pay for records. */
+export const PLAIN_GRANTED = reply(PLAIN_GRANT)
+
 /** An acquire's reply with code OFFERED. */
 export const OFFER = reply({
   token: TOKEN,

@@ -7,6 +7,7 @@ import {
   FAILURE,
   fencingToken,
   GRANTED,
+  type Granted,
   HANDED_OVER,
   HELD,
   LEASE_OPS,
@@ -15,6 +16,7 @@ import {
   OFFER,
   OFFERED,
   OK,
+  PLAIN_GRANTED,
   QUEUED,
   type Recorded,
   type Reply,
@@ -32,7 +34,7 @@ export const DONE: Reply = { code: OK, fields: [] }
 export const ok = <T>(codec: ReplyCodec<T>, reply: T): Reply => ({ code: OK, fields: codec.encode(reply) })
 
 export function granted(lease: Lease, nowMs: number, replayed: boolean, recorded?: Recorded): Reply {
-  return ok(GRANTED, {
+  return ok<Granted>(recorded === undefined ? PLAIN_GRANTED : GRANTED, {
     token: fencingToken(lease.token),
     ttlMs: lease.ttlMs,
     remainingMs: remainingMs(lease.endMs, nowMs),
