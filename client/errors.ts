@@ -152,13 +152,12 @@ export interface JobFailure {
 /** `JOB_FAILED`: no attempt of the job's window succeeded. `cause` is what this caller's own attempt threw, if it made one. */
 export class JobFailedError extends LeaseholdError {
   override readonly name = 'JobFailedError'
-  /** The last failure. Null if the job's record was deleted. */
+  /** The last failure. Null if it is unknown, as after the job's record was deleted. */
   readonly failure: JobFailure | null
 
   constructor(jobName: string, failure: JobFailure | null, cause?: unknown) {
     const message = failure?.message === undefined ? '' : `: ${failure.message}`
-    const why =
-      failure === null ? 'its record was deleted' : `the last failed on ${failure.holder} with ${failure.error}`
+    const why = failure === null ? 'the cause is unknown' : `the last failed on ${failure.holder} with ${failure.error}`
     super('JOB_FAILED', `no attempt of ${jobName} succeeded; ${why}${message}`, { executed: 'yes', cause })
     this.failure = failure
   }

@@ -327,7 +327,7 @@ export class Machine {
   }
 
   /** All jobs, leaders and partition groups whose names start with `prefix`, by name. */
-  jobs(prefix: string, wallMs: number): readonly JobView[] {
+  jobs(prefix: string, wallMs: number): Iterable<JobView> {
     return jobViews(this.#state(), prefix, wallMs)
   }
 
@@ -341,6 +341,10 @@ export class Machine {
 
   get outcomeRecordCount(): number {
     return this.#rawState.outcomes.table.size
+  }
+  /** The outcome records that cannot be evicted. */
+  get outcomeRecordsInUse(): number {
+    return this.#state().outcomes.inUse
   }
 
   quota(name: string): QuotaView | null {

@@ -19,6 +19,7 @@ export type GaugeName =
   | 'key_plans'
   | 'key_plans_limit'
   | 'outcome_records'
+  | 'outcome_records_in_use'
   | 'outcome_records_limit'
   | 'key_anchors'
   | 'key_anchors_limit'

@@ -175,7 +175,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
   // In the quiet cluster, partitions move during a long deployment.
   LeaderOrPartitionsUnowned: [READY, [problem('kind="group",problem="unowned"'), 1, '1x13 stale _ 1x13 stale _ 1x13']],
   OutcomeRecordsNearMaximum: [
-    ['leasehold_outcome_records', 91, 89],
+    ['leasehold_outcome_records_in_use', 91, 89],
     ['leasehold_outcome_records_limit', 100, 100],
   ],
 }

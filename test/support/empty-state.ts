@@ -25,6 +25,7 @@ export class EmptyState implements AppliedState {
   jobs: AppliedState['jobs'] = () => []
   backoff: AppliedState['backoff'] = () => ({ backoffMs: 0, failedToken: 0 })
   outcomeRecordCount = 0
+  outcomeRecordsInUse = 0
   keyRecords: AppliedState['keyRecords'] = () => null
   dateFloor: AppliedState['dateFloor'] = () => null
   wasTaken: AppliedState['wasTaken'] = () => false

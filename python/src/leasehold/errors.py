@@ -85,13 +85,13 @@ class JobFailure:
 
 
 class JobFailedError(LeaseholdError):
-    """No attempt of the job's window succeeded. `failure` is the last one, or None if the job's record was deleted.
+    """No attempt of the job's window succeeded. `failure` is the last one, or None if that is unknown.
 
     `__cause__` is what this caller's own attempt raised, if it made one.
     """
 
     def __init__(self, name: str, failure: JobFailure | None) -> None:
-        why = f"the last failed on {failure.holder} with {failure.error}" if failure else "its record was deleted"
+        why = f"the last failed on {failure.holder} with {failure.error}" if failure else "the cause is unknown"
         message = f": {failure.message}" if failure and failure.message else ""
         super().__init__("JOB_FAILED", f"no attempt of {name} succeeded; {why}{message}", executed="unknown")
         self.failure = failure

@@ -87,6 +87,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   key_anchors_limit: 'Maximum number of keys with an anchor',
   outcome_records:
     'Outcome records: one for each slot of a job, each leader, each partition and the workers of each group',
+  outcome_records_in_use: 'Outcome records that cannot be evicted: of running work, open windows and expected jobs',
   outcome_records_limit: 'Maximum number of outcome records',
   usage_keys: 'Keys that have usage of an allowance',
   usage_bytes: 'Estimated memory that the usage of allowances takes',

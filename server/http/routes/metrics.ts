@@ -62,6 +62,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('key_anchors', LIMITS.keyAnchorsMax - anchorsLeft)
       telemetry.gauge('key_anchors_limit', LIMITS.keyAnchorsMax)
       telemetry.gauge('outcome_records', replica.state.outcomeRecordCount)
+      telemetry.gauge('outcome_records_in_use', replica.state.outcomeRecordsInUse)
       telemetry.gauge('outcome_records_limit', LIMITS.outcomeRecordsMax)
       const views = replica.state.jobs('', context.clock.wallMs())
       const jobs = jobMetrics(views, (name) => request.span.auth.may('lease:read', name))

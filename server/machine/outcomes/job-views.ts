@@ -58,49 +58,47 @@ export interface JobView {
   readonly slots: readonly SlotView[]
 }
 
-const latest = <T>(items: readonly T[], order: (item: T) => number): T | undefined =>
-  items.reduce<T | undefined>((a, b) => (a === undefined || order(b) > order(a) ? b : a), undefined)
-
-const maxOf = <T>(items: readonly T[], value: (item: T) => number): number =>
-  items.reduce((max, item) => Math.max(max, value(item)), 0)
-
 /** Returns null if the name has no record. `wallMs` is the reader's clock, so that downtime counts. */
 export function jobView(state: State, name: string, wallMs: number): JobView | null {
-  const all = state.outcomes.of(name).filter(({ kind }) => kind !== 'workers')
-  const last = latest(all, ({ token }) => token)
+  // Every scrape builds the views of all names, so this avoids spreads and intermediate arrays.
+  const all = state.outcomes.of(name)
+  let last: OutcomeRecord | undefined
+  for (const record of all) if (record.kind !== 'workers' && record.token > (last?.token ?? -1)) last = record
   if (last === undefined) return null
+  const { kind: lastKind, slots: slotCount, window } = last
   // The others remain from an earlier count, or from another use of the name.
-  const records = all.filter(({ kind, slot }) => kind === last.kind && slot < last.slots)
-  const kind = last.kind === 'job' || last.kind === 'leader' ? last.kind : 'group'
-  const grants = liveGrants(state, name, last.slots)
-  const succeededAtMs = maxOf(records, (record) => record.succeededAtMs)
-  const slots = records.map((record) => slotView(state, record, grants.get(record.slot), succeededAtMs, wallMs))
-  const workers = kind === 'group' ? workersView(state, name, wallMs) : []
-  const failing = [...slots, ...workers].filter((part) => part.failing)
-  const failures = (failing.length > 0 ? failing : [...slots, ...workers]).flatMap((part) => part.lastFailure ?? [])
-  const expected = records.filter((record) => record.expectEveryMs > 0)
-  const expectEveryMs = latest(expected, ({ token }) => token)?.expectEveryMs ?? 0
-  const dueAtMs = expectEveryMs === 0 ? 0 : (succeededAtMs || records[0]!.createdAtMs) + expectEveryMs
-  const conditions = {
-    failing: failing.length > 0,
-    overdue: dueAtMs > 0 && wallMs > dueAtMs,
-    unowned: kind !== 'job' && grants.size < (kind === 'group' ? last.slots : 1),
+  const records = all.filter(({ kind, slot }) => kind === lastKind && slot < slotCount)
+  const kind = lastKind === 'job' || lastKind === 'leader' ? lastKind : 'group'
+  const grants = liveGrants(state, name, slotCount)
+  let succeededAtMs = 0
+  let expected: OutcomeRecord | undefined
+  for (const record of records) {
+    succeededAtMs = Math.max(succeededAtMs, record.succeededAtMs)
+    if (record.expectEveryMs > 0 && record.token > (expected?.token ?? -1)) expected = record
   }
-  const { window } = last
+  const expectEveryMs = expected?.expectEveryMs ?? 0
+  const slots = records.map((record) => slotView(state, record, grants.get(record.slot), succeededAtMs, wallMs))
+  const workers = kind === 'group' ? workersView(state, name, wallMs) : null
+  const { failing, failures, lastFailure } = combine(slots, workers)
+  const dueAtMs = expectEveryMs === 0 ? 0 : (succeededAtMs || records[0]!.createdAtMs) + expectEveryMs
+  const overdue = dueAtMs > 0 && wallMs > dueAtMs
+  const unowned = kind !== 'job' && grants.size < (kind === 'group' ? slotCount : 1)
   return {
     name,
     kind,
-    status: JOB_STATUSES.find((status) => status === 'ok' || conditions[status])!,
-    ...conditions,
-    holders: [...new Set([...grants.values()].map(({ holder }) => holder))],
-    slotCount: last.slots,
+    status: failing ? 'failing' : overdue ? 'overdue' : unowned ? 'unowned' : 'ok',
+    failing,
+    overdue,
+    unowned,
+    holders: holdersOf(grants),
+    slotCount,
     heldCount: grants.size,
     lastHolder: last.holder,
     startedAtMs: last.startedAtMs,
     succeededAtMs,
-    failures: maxOf([...slots, ...failing], (part) => part.failures),
-    lastFailure: latest(failures, ({ atMs }) => atMs) ?? null,
-    workersFailing: workers.some((part) => part.failing),
+    failures,
+    lastFailure,
+    workersFailing: workers?.failing ?? false,
     expectEveryMs,
     dueAtMs,
     window: window && { state: window.state, attempts: window.attempts, attemptsMax: window.attemptsMax },
@@ -108,16 +106,42 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
   }
 }
 
-/** The views of the names that start with `prefix`, in order of name. */
-export function jobViews(state: State, prefix: string, wallMs: number): JobView[] {
-  const views: JobView[] = []
+/** Yields the views of the names that start with `prefix`, in order of name. The state must not change meanwhile. */
+export function* jobViews(state: State, prefix: string, wallMs: number): Generator<JobView, void> {
   for (const name of state.outcomes.from(prefix)) {
-    if (!name.startsWith(prefix)) break
+    if (!name.startsWith(prefix)) return
     const view = jobView(state, name, wallMs)
-    if (view !== null) views.push(view)
+    if (view !== null) yield view
   }
-  return views
 }
+
+function combine(slots: readonly Part[], workers: Part | null): Part {
+  const parts = workers === null ? slots : [...slots, workers]
+  const failing = parts.some((part) => part.failing)
+  let failures = 0
+  let lastFailure: FailureView | null = null
+  for (const part of parts) {
+    if (part !== workers || part.failing) failures = Math.max(failures, part.failures)
+    if (part.lastFailure === null || part.failing !== failing) continue
+    if (lastFailure === null || part.lastFailure.atMs > lastFailure.atMs) lastFailure = part.lastFailure
+  }
+  return { failing, failures, lastFailure }
+}
+
+function holdersOf(grants: ReadonlyMap<number, Lease>): string[] {
+  const holders: string[] = []
+  for (const { holder } of grants.values()) holders.push(holder)
+  return holders.length > 1 ? [...new Set(holders)] : holders
+}
+
+const failureView = ({ error, message, holder, token, atMs }: Failure, slot: number | null): FailureView => ({
+  error,
+  message,
+  holder,
+  token,
+  atMs,
+  slot,
+})
 
 /** The grants under which work can run, by slot. Those of an earlier, higher count do not own any of `slotCount`. */
 function liveGrants(state: State, name: string, slotCount: number): Map<number, Lease> {
@@ -130,8 +154,8 @@ function liveGrants(state: State, name: string, slotCount: number): Map<number, 
 }
 
 /**
- * Work that runs without end never reports a success. So while work runs, its failures count only if the latest is
- * recent. Leaders and partitions are retried by themselves, so one failure, such as a crash, does not count.
+ * Work that runs without end never reports a success. So while such work may be running, its failures count only if the
+ * latest is recent. Leaders and partitions are retried by themselves, so one failure, such as a crash, does not count.
  */
 function slotView(
   state: State,
@@ -147,28 +171,32 @@ function slotView(
     (grant !== undefined && grant.token !== record.token) ||
     (kind === 'job' && nameSucceededAtMs > (lastFailure?.atMs ?? 0))
   const failures = isOutdated ? 0 : record.failures
-  const isWorking = grant !== undefined && !(kind === 'job' && record.runs > 0)
-  const isCurrent = !isWorking || backoffMs > 0 || isRecent(state, record, wallMs)
+  const isEndless = kind !== 'job' || (record.runs === 0 && !isScheduled(record, nameSucceededAtMs))
+  const isCurrent = grant === undefined || !isEndless || backoffMs > 0 || isRecent(state, record, wallMs)
   return {
     slot,
     holder: grant?.holder ?? null,
     failing: failures >= (kind === 'job' ? 1 : 2) && isCurrent,
     failures,
     succeededAtMs,
-    lastFailure: lastFailure && { ...lastFailure, slot },
+    lastFailure: lastFailure && failureView(lastFailure, slot),
     backoffMs,
     hangingCalls: hangsOf(state, record).length,
   }
 }
 
+/** Whether a job is known to end, unlike a daemon under `leasehold run`. */
+const isScheduled = ({ expectEveryMs, window }: OutcomeRecord, succeededAtMs: number): boolean =>
+  succeededAtMs > 0 || expectEveryMs > 0 || window !== null
+
 type Part = Pick<SlotView, 'failing' | 'failures' | 'lastFailure'>
 
-function workersView(state: State, group: string, wallMs: number): Part[] {
+function workersView(state: State, group: string, wallMs: number): Part | null {
   const record = state.outcomes.get(workersNameOf(group), 0)
-  if (record?.kind !== 'workers' || record.lastFailure === null) return []
+  if (record?.kind !== 'workers' || record.lastFailure === null) return null
   const { failures, lastFailure } = record
   const failing = failures >= 2 && isRecent(state, record, wallMs)
-  return [{ failing, failures, lastFailure: { ...lastFailure, slot: null } }]
+  return { failing, failures, lastFailure: failureView(lastFailure, null) }
 }
 
 const isRecent = (state: State, { lastFailure }: OutcomeRecord, wallMs: number): boolean =>

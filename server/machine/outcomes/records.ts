@@ -30,10 +30,16 @@ export class OutcomeRecords {
   readonly #byName = new GenerationalMap<string, Set<OutcomeRecord>>()
   readonly #names = new OrderedNames()
   readonly #byExpiry = new IndexedHeap('heapIndex', expiresBefore)
+  #inUse = 0
 
   constructor(limits: MachineLimits, time: Time) {
     this.#limits = limits
     this.#time = time
+  }
+
+  /** The number of records that cannot be evicted. */
+  get inUse(): number {
+    return this.#inUse
   }
 
   get(name: string, slot: number): OutcomeRecord | undefined {
@@ -76,7 +82,7 @@ export class OutcomeRecords {
     change()
     for (const token of tokensOf(record)) this.#byToken.add(token, record)
     record.updatedMs = this.#time.nowMs
-    record.expiryMs = this.#expiryOf(record)
+    this.#setExpiry(record, this.#expiryOf(record))
     this.#byExpiry.reorder(record)
     this.table.touch(record)
   }
@@ -85,6 +91,7 @@ export class OutcomeRecords {
     const { name, slot } = record
     this.table.remove(recordKey(name, slot), record)
     this.#byExpiry.remove(record)
+    this.#setExpiry(record, 0)
     for (const token of tokensOf(record)) this.#byToken.delete(token)
     const records = this.#byName.get(name)!
     records.delete(record)
@@ -108,7 +115,7 @@ export class OutcomeRecords {
 
   #index(record: OutcomeRecord): void {
     const { name } = record
-    record.expiryMs = this.#expiryOf(record)
+    this.#setExpiry(record, this.#expiryOf(record))
     this.#byExpiry.add(record)
     for (const token of tokensOf(record)) this.#byToken.add(token, record)
     if (this.#byName.get(name) === undefined) {
@@ -116,6 +123,11 @@ export class OutcomeRecords {
       this.#names.add(name)
     }
     this.#byName.get(name)!.add(record)
+  }
+
+  #setExpiry(record: OutcomeRecord, expiryMs: number): void {
+    this.#inUse += Number(expiryMs === NEVER) - Number(record.expiryMs === NEVER)
+    record.expiryMs = expiryMs
   }
 
   /** A failure is kept twice as long, so that many short-lived names that succeed do not evict it. */

@@ -111,7 +111,7 @@ export class OutcomeFixture {
   }
 
   get names(): string[] {
-    return this.machine.jobs('', this.wallMs).map(({ name }) => name)
+    return [...this.machine.jobs('', this.wallMs)].map(({ name }) => name)
   }
 
   #apply(...commands: Command[]): readonly Reply[] {

@@ -105,7 +105,7 @@ t.test("a listing is by name, and deleting a group deletes its workers' record",
   for (const name of ['b/2', 'a', 'b/1', 'c', 'c/workers']) f.start(name, JOB)
   for (let n = 0; n < 3; n++) f.start('b/0', partitionOf(3))
   f.start('b/0/workers', { record: 'workers', slots: 9 })
-  const listed = f.machine.jobs('b/', f.wallMs).map(({ name }) => name)
+  const listed = [...f.machine.jobs('b/', f.wallMs)].map(({ name }) => name)
   t.strictSame(listed, ['b/0', 'b/1', 'b/2'])
   for (const name of ['b/0', 'c']) f.execute(jobDelete(name))
   t.strictSame([f.names, f.machine.outcomeRecordCount], [['a', 'b/1', 'b/2', 'c/workers'], 4])

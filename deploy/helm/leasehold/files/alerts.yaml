@@ -371,9 +371,9 @@ groups:
           summary: "{{ $labels.job }}: nobody runs the leader or some partitions of {{ $labels.name }}"
           runbook: docs/operations/runbook.md#leader-or-partitions-unowned
       - alert: LeaseholdOutcomeRecordsNearMaximum
-        expr: max by (job) (leasehold_outcome_records / leasehold_outcome_records_limit) > 0.9
+        expr: max by (job) (leasehold_outcome_records_in_use / leasehold_outcome_records_limit) > 0.9
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.job }}: outcome records are at {{ $value | humanizePercentage }} of their maximum; at 100%, old ones are evicted"
+          summary: "{{ $labels.job }}: outcome records in use are at {{ $value | humanizePercentage }} of their maximum; at 100%, new jobs get none"
           runbook: docs/operations/runbook.md#outcome-records-near-maximum
