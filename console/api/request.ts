@@ -32,7 +32,7 @@ const olderMemberError = (status: number): ApiError =>
   new ApiError('OLDER_MEMBER', status, 'the request reached a member that runs an older version', false)
 
 /** The routes that the previous release lacks. If another one is not found, a proxy has changed its path. */
-const NEW_ROUTE = /^(?:cluster\/history|quotas\/[^/]+\/activity)(?:\?|$)/
+const NEW_ROUTE = /^(?:cluster\/history|jobs(?:\/[^/]+)?|quotas\/[^/]+\/activity)(?:\?|$)/
 
 export interface RequestOptions {
   readonly body?: object
