@@ -10,6 +10,7 @@ import { Notice } from '../ui/notice.js'
 import { Text } from '../ui/text.js'
 import { getTimeZone } from '../ui/time-zone.js'
 import { History } from '../views/history/history.js'
+import { Jobs } from '../views/jobs/jobs.js'
 import { Leases } from '../views/leases/leases.js'
 import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
@@ -23,6 +24,7 @@ import { TimeZoneSwitch } from './time-zone-switch.js'
 
 const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) => JSX.Element }[] = [
   { id: 'overview', title: 'Overview', View: Overview },
+  { id: 'jobs', title: 'Jobs', View: Jobs },
   { id: 'leases', title: 'Leases', View: Leases },
   { id: 'quotas', title: 'Quotas', View: Quotas },
   { id: 'pools', title: 'Pools', View: Pools },

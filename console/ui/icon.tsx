@@ -4,6 +4,7 @@ import type { JSX } from 'preact'
 
 const PATHS = {
   overview: 'M3 12h4l3-8 4 16 3-8h4',
+  jobs: 'M3 7l2 2 4-4M3 17l2 2 4-4M13 7h8M13 17h8',
   leases: 'M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3',
   quotas: 'M4.5 19a9 9 0 1 1 15 0M12 14l4-5',
   pools: 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z',

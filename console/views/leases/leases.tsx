@@ -7,7 +7,7 @@ import { type Params, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { useMay } from '../../app/identity.js'
 import { href, setParams, type ViewProps } from '../../app/route.js'
-import { visible } from '../../ui/format.js'
+import { findProblem } from '../../ui/find-problem.js'
 import { Card, Empty, Page } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Search } from '../../ui/search.js'
@@ -35,15 +35,6 @@ export function Leases({ params }: ViewProps): JSX.Element {
       <Empty title="No lease can have this name">{problem}.</Empty>
     </Page>
   )
-}
-
-function findProblem(check: typeof checkName, value: string, field: string): string | null {
-  try {
-    check(value, field)
-    return null
-  } catch (error) {
-    return visible((error as Error).message)
-  }
 }
 
 function LeaseList({ params }: ViewProps): JSX.Element {

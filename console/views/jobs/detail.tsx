@@ -1,0 +1,218 @@
+/** One job, leader or partition group: whether its work happened, why not, and who runs it. */
+import { workersNameOf } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
+import type { JSX } from 'preact'
+import { path, request } from '../../api/request.js'
+import { usePoll } from '../../api/use-poll.js'
+import { useMay } from '../../app/identity.js'
+import { href, type ViewProps } from '../../app/route.js'
+import { Action } from '../../ui/action.js'
+import { formatCount, formatDuration, formatNumber, formatTime } from '../../ui/format.js'
+import { Card, Empty, Page, Stat, Stats } from '../../ui/layout.js'
+import { Badge, Notice } from '../../ui/notice.js'
+import { Text } from '../../ui/text.js'
+import { Time } from '../../ui/time.js'
+import { describeKind, type Failure, isAbandoned, type Job } from './model.js'
+import { Partitions } from './partitions.js'
+import { ErrorName, LoadedJobs, RelativeTime, StatusBadges } from './parts.js'
+
+export function JobDetail({ name, params }: { name: string } & ViewProps): JSX.Element {
+  const may = useMay()
+  const poll = usePoll<Job>(path`jobs/${name}`, { toleratesOlderMember: true })
+  const job = poll.data
+  const badges = job !== undefined && (
+    <>
+      <Badge>{describeKind(job.kind)}</Badge>
+      <StatusBadges job={job} />
+    </>
+  )
+  const actions = (
+    <span class="job-actions">
+      <a href={href('leases', { name })}>Open the lease</a>
+      {may('history:read', name) && <a href={href('history', { prefix: name })}>Search the history</a>}
+      {job !== undefined && may('lease:operate', name) && <DeleteRecords job={job} />}
+    </span>
+  )
+  const missing = (
+    <Empty title="No outcomes are recorded for this name">
+      It is a plain lock, it has not run yet, or its records were deleted or have aged out.
+    </Empty>
+  )
+  return (
+    <Page title={name} parent={{ title: 'Jobs', href: href('jobs') }} badges={badges} actions={actions}>
+      <LoadedJobs poll={poll} missing={missing}>
+        {(job) => (
+          <>
+            <Findings job={job} />
+            <Figures job={job} />
+            {job.lastError !== null && <LastError job={job} failure={job.lastError} />}
+            {job.kind === 'group' && <Partitions job={job} params={params} />}
+          </>
+        )}
+      </LoadedJobs>
+    </Page>
+  )
+}
+
+/** The problems that the last error does not explain. */
+function Findings({ job }: { job: Job }): JSX.Element {
+  const { name, kind, lastError, expectEveryMs } = job
+  return (
+    <div class="findings">
+      {job.workersFailing && (
+        <Notice tone="bad">
+          <strong>Workers keep crashing, or nothing succeeds on one of them.</strong>{' '}
+          {lastError?.slot === null && (
+            <>
+              The latest was <Text>{lastError.holder}</Text>.{' '}
+            </>
+          )}
+          See <a href={href('leases', { name: workersNameOf(name) })}>which workers joined and left</a>.
+        </Notice>
+      )}
+      {job.overdue && (
+        <Notice tone="warn">
+          <strong>No run has succeeded in the last {formatDuration(expectEveryMs!)}.</strong> Leasehold does not start
+          jobs{job.failing ? '.' : ': check that its scheduler still does.'}
+        </Notice>
+      )}
+      {isAbandoned(job) && (
+        <Notice tone="warn">
+          <strong>{kind === 'group' ? 'No partition has an owner.' : 'Nobody is the leader.'}</strong> If this lasts,
+          check that its processes are running. If it is retired, delete its records.
+        </Notice>
+      )}
+    </div>
+  )
+}
+
+function Figures({ job }: { job: Job }): JSX.Element {
+  const { kind, lastSuccess, lastStart, expectEveryMs, dueAt, window } = job
+  return (
+    <Stats>
+      <Stat label="Last success" note={lastSuccess === null ? 'recorded so far' : formatTime(lastSuccess)}>
+        {lastSuccess === null ? 'None' : <RelativeTime at={lastSuccess} />}
+      </Stat>
+      {kind === 'group' ? (
+        <GroupFigures job={job} />
+      ) : (
+        <>
+          <Stat label="Last start" note={formatTime(lastStart)}>
+            <RelativeTime at={lastStart} />
+          </Stat>
+          <Holder job={job} />
+        </>
+      )}
+      {window !== null && (
+        <Stat label="Attempts" note={WINDOW_STATES.get(window.state) ?? window.state}>
+          {window.attempts} of {window.attemptsMax}
+        </Stat>
+      )}
+      {dueAt !== null && (
+        <Stat label="Due" note={<DueNote dueAt={dueAt} expectEveryMs={expectEveryMs!} />}>
+          <RelativeTime at={dueAt} mayBeAhead />
+        </Stat>
+      )}
+    </Stats>
+  )
+}
+
+const WINDOW_STATES = new Map([
+  ['running', 'Running now'],
+  ['retrying', 'Waiting for a retry'],
+  ['succeeded', 'The last one succeeded'],
+  ['failed', 'No more in this window'],
+])
+
+function DueNote({ dueAt, expectEveryMs }: { dueAt: string; expectEveryMs: number }): JSX.Element {
+  return (
+    <>
+      <div>{formatTime(dueAt)}</div>
+      Expected every <span class="job-time">{formatDuration(expectEveryMs)}</span>
+    </>
+  )
+}
+
+function Holder({ job: { holders, holderCount, lastHolder } }: { job: Job }): JSX.Element {
+  const others = holderCount > 1 ? `and ${formatNumber(holderCount - 1)} more` : 'now'
+  return (
+    <Stat label={holderCount === 0 ? 'Last run by' : 'Run by'} note={holderCount === 0 ? 'Not running now' : others}>
+      <span class="job-holder">
+        <Text>{holders[0] ?? lastHolder}</Text>
+      </span>
+    </Stat>
+  )
+}
+
+function GroupFigures({ job }: { job: Job }): JSX.Element {
+  const { heldCount, slotCount, holderCount, failingCount, hangingCalls } = job
+  return (
+    <>
+      <Stat label="Owned partitions" note={`of ${formatNumber(slotCount)}, by ${formatCount(holderCount, 'worker')}`}>
+        {formatNumber(heldCount)}
+      </Stat>
+      <Stat label="Failing partitions" note="failed repeatedly">
+        {formatNumber(failingCount)}
+      </Stat>
+      <Stat label="Hanging calls" note="outlasted their partition">
+        {formatNumber(hangingCalls)}
+      </Stat>
+    </>
+  )
+}
+
+function LastError({ job, failure }: { job: Job; failure: Failure }): JSX.Element {
+  const { error, message, holder, slot, at } = failure
+  const part = slot === null ? 'the worker as a whole' : `${job.kind === 'group' ? 'partition' : 'slot'} ${slot}`
+  const repeats = job.kind !== 'group' && job.failures > 1 && `${formatNumber(job.failures)} failures in a row`
+  return (
+    <Card title="Last error" note={job.failing ? repeats : 'not failing now'}>
+      <dl class="job-facts">
+        <dt>Error</dt>
+        <dd>
+          <ErrorName error={error} />
+        </dd>
+        {message !== null && (
+          <>
+            <dt>Message</dt>
+            <dd class="job-message">
+              <Text>{message}</Text>
+            </dd>
+          </>
+        )}
+        <dt>Holder</dt>
+        <dd>
+          <Text>{holder}</Text>
+          {(slot === null || job.slotCount > 1) && <span class="muted"> ({part})</span>}
+        </dd>
+        <dt>Time</dt>
+        <dd>
+          <Time at={at} />{' '}
+          <span class="muted">
+            (<RelativeTime at={at} />)
+          </span>
+        </dd>
+      </dl>
+    </Card>
+  )
+}
+
+function DeleteRecords({ job: { name, heldCount, window } }: { job: Job }): JSX.Element {
+  const isInUse = heldCount > 0 || window?.state === 'retrying'
+  return (
+    <Action
+      label="Delete records"
+      preposition="of"
+      name={name}
+      done="Deleted the records."
+      warning={(response) => ((response as Body<'JobDeleted'>).deleted ? null : 'The records were already gone.')}
+      run={({ idempotencyKey }) =>
+        request('DELETE', path`jobs/${name}`, { headers: { 'idempotency-key': idempotencyKey } })
+      }
+    >
+      {isInUse && <strong>It is still in use, and deleting resets its failures, backoffs and attempts. </strong>}
+      Use this for work that is retired: it is no longer reported as failing, overdue or unowned. Its lease and history
+      are not affected. If it runs again, it gets new records.
+    </Action>
+  )
+}
