@@ -9,6 +9,7 @@ import { Time } from '../../ui/time.js'
 import { keyHref } from '../quotas/usage/parts.js'
 import { type AnyEvent, describeEvent, detailsOf } from './describe-event.js'
 import { startingAt } from './filters.js'
+import { EventOutcome } from './outcome.js'
 
 const BRIEF_CHANGES_MAX = 2
 
@@ -63,10 +64,11 @@ function details(event: AnyEvent, brief: boolean): JSX.Element | null {
   const text = subject !== '' && <Text>{subject}</Text>
   const isOfKey = text && 'seq' in event && event.cause === 'quota'
   return (
-    <span>
+    <div>
       {before}
       {isOfKey ? <a href={keyHref(event.name, subject)}>{text}</a> : text}
       {after}
-    </span>
+      {'seq' in event && <EventOutcome event={event} />}
+    </div>
   )
 }

@@ -12,12 +12,15 @@ import { Card, Empty, Page, Stat, Stats } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
 import { Badge, Notice } from '../../ui/notice.js'
 import { Text } from '../../ui/text.js'
+import { needsAttention } from '../jobs/model.js'
+import { StatusBadges } from '../jobs/parts.js'
 import type { ReadPage } from './chain.js'
 import { ChainCheck } from './chain-check.js'
 import { Events } from './events.js'
 import { EVENTS_MAX, extendFeed, type Feed, updateFeed } from './history-feed.js'
 import { type Holder, type Lease, StateBadge, startMsOf, TimeLeft } from './holder.js'
 import { Holders, Waiters } from './holders.js'
+import { Outcome, useOutcome } from './outcome.js'
 import { Since } from './since.js'
 import { Slots } from './slots.js'
 import { isGrant, type Span, spansOf } from './spans.js'
@@ -28,6 +31,7 @@ const NO_HOLDERS: readonly Holder[] = []
 export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX.Element {
   const may = useMay()
   const lease = usePoll<Lease>(path`leases/${name}`)
+  const outcome = useOutcome(name)
   const holders = lease.data?.holders ?? NO_HOLDERS
   const isFree = lease.error?.code === 'LEASE_NOT_FOUND'
   const { poll, loadOlder, isLoadingOlder } = useHistory(name, holders)
@@ -43,10 +47,21 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
   }, [feed, holders])
   // The leader's clock, which dates the events, may be ahead of this member's.
   const nowMs = Math.max(serverNow(), ...spans.map(({ startMs, endMs }) => endMs ?? startMs ?? 0))
-  const free = <Free spans={spans} nowMs={nowMs} />
+  const free = (
+    <>
+      <Free spans={spans} nowMs={nowMs} />
+      <Outcome poll={outcome} />
+    </>
+  )
   const badge = lease.data === undefined ? isFree && <Badge>Free</Badge> : <StateBadge state={lease.data.state} />
+  const badges = (
+    <>
+      {badge}
+      {outcome.data && needsAttention(outcome.data) && <StatusBadges job={outcome.data} />}
+    </>
+  )
   return (
-    <Page title={name} parent={{ title: 'Leases', href: href('leases') }} badges={badge}>
+    <Page title={name} parent={{ title: 'Leases', href: href('leases') }} badges={badges}>
       {feed !== undefined && feed.altered.length > 0 && (
         <Notice tone="bad">
           Do not trust this history: event {feed.altered[0]} does not match its hash
@@ -58,6 +73,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
         {(data) => (
           <>
             <Summary lease={data} readAt={lease.requestedAt} spans={spans} nowMs={nowMs} />
+            <Outcome poll={outcome} />
             <Slots lease={data} params={params} />
             <div class="lease-queue">
               <Holders lease={data} readAt={lease.requestedAt} spans={spans} params={params} />

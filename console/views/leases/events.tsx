@@ -9,7 +9,9 @@ import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 import { Time } from '../../ui/time.js'
 import { describeCause } from '../history/describe-event.js'
+import { EventOutcome } from '../history/outcome.js'
 import type { Feed } from './history-feed.js'
+import { isFailedRelease } from './spans.js'
 
 const PAGE_SIZE = 20
 const CLASSES: Partial<Record<EventType, string>> = {
@@ -18,6 +20,11 @@ const CLASSES: Partial<Record<EventType, string>> = {
   transferred: 'span-transferred',
   expired: 'warn',
   revoked: 'bad',
+}
+
+/** The release of a failed run must not look like a success. */
+function classOf(event: Feed['events'][number]): string {
+  return isOfKeptGrant(event) || isFailedRelease(event) ? '' : (CLASSES[event.type] ?? '')
 }
 
 /** A page is identified by its newest event, so that it stays in place while new events arrive. */
@@ -35,16 +42,20 @@ export function Events({ feed: { events, altered }, params }: { feed: Feed } & V
           { title: 'Time', cell: ({ at }) => <Time at={at} precise /> },
           {
             title: 'Event',
-            cell: ({ type, cause, seq }) => (
+            cell: (event) => (
               <>
-                <span class={`badge ${isOfKeptGrant({ type, cause }) ? '' : (CLASSES[type] ?? '')}`}>{type}</span>{' '}
-                {altered.includes(seq) && <Badge tone="bad">wrong hash</Badge>}
+                <span class={`badge ${classOf(event)}`}>{event.type}</span>{' '}
+                {altered.includes(event.seq) && <Badge tone="bad">wrong hash</Badge>}
               </>
             ),
           },
           { title: 'Holder', cell: ({ holder }) => <Text>{holder}</Text> },
           { title: 'Token', kind: 'number', cell: ({ token }) => token },
           { title: 'Cause', cell: describeCause },
+          events.some(({ outcome }) => outcome !== undefined) && {
+            title: 'Outcome',
+            cell: (event) => <EventOutcome event={event} />,
+          },
           { title: 'Principal', cell: ({ principal }) => <Text>{principal}</Text> },
           { title: 'Sequence', kind: 'number', cell: ({ seq }) => seq },
         ]}

@@ -4,8 +4,20 @@ import { type EventBody, isOfKeptGrant } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import { formatCount, formatDuration } from '../../ui/format.js'
 
-/** A grant that has ended has the kind of its last event, except that a kept grant stays `kept` when it expires. */
-export type SpanKind = 'held' | 'kept' | 'released' | 'transferred' | 'expired' | 'revoked' | 'offer' | 'delay'
+/**
+ * A grant that has ended has the kind of its last event, except that a kept grant stays `kept` when it expires,
+ * and that the release of a failed run is `failed`.
+ */
+export type SpanKind =
+  | 'held'
+  | 'kept'
+  | 'released'
+  | 'failed'
+  | 'transferred'
+  | 'expired'
+  | 'revoked'
+  | 'offer'
+  | 'delay'
 
 export interface Span {
   readonly id: string
@@ -37,6 +49,12 @@ const newSpan = (
   endMs: null,
 })
 
+export const isFailedRelease = ({ type, outcome }: EventBody): boolean =>
+  type === 'released' && outcome?.result === 'failed'
+
+const endKindOf = (event: EventBody): string =>
+  isOfKeptGrant(event) ? 'kept' : isFailedRelease(event) ? 'failed' : event.type
+
 /**
  * Returns the spans in order of their start. `holders` must have been read before `events`; they add what has no event:
  * a current lock-delay, and grants that began before the first event.
@@ -66,7 +84,7 @@ export function spansOf(events: readonly EventBody[], holders: readonly CurrentH
       add(newSpan(event, isOfKeptGrant(event) ? 'kept' : 'held', atMs))
     } else {
       const span = open ?? add(newSpan(event, event.cause === 'unclaimed' ? 'offer' : 'held', null))
-      const kind = span.kind === 'offer' ? 'offer' : isOfKeptGrant(event) ? 'kept' : event.type
+      const kind = span.kind === 'offer' ? 'offer' : endKindOf(event)
       Object.assign(span, { endMs: atMs, end: event, kind })
     }
     previous = event
@@ -93,5 +111,6 @@ export function describeSpan({ kind, startMs, endMs, end }: Span, nowMs: number)
   if (end.type === 'granted') return `${subject}, then claimed`
   if (end.cause === 'unclaimed') return `${subject}, and never claimed`
   const by = end.type === 'revoked' ? ` by ${end.principal}` : ''
-  return `${subject}, then ${end.type}${by}${end.renewals > 0 ? ` after ${formatCount(end.renewals, 'renewal')}` : ''}`
+  const ending = kind === 'failed' ? `failed with ${end.outcome?.error ?? 'an error'}` : `${end.type}${by}`
+  return `${subject}, then ${ending}${end.renewals > 0 ? ` after ${formatCount(end.renewals, 'renewal')}` : ''}`
 }

@@ -105,6 +105,7 @@ function toLanes(bars: readonly Bar[], lanesMax: number): Bar[][] {
 
 const SEVERITY: readonly SpanKind[] = [
   'revoked',
+  'failed',
   'expired',
   'held',
   'transferred',
