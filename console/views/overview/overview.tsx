@@ -15,6 +15,7 @@ import { describeSpace, type Finding, findingsOf } from './health.js'
 import { Members } from './members.js'
 import { Permissions } from './permissions.js'
 import { RecentEvents } from './recent-events.js'
+import { JobsNotice, type JobsPoll, UrgentJobs, useUrgentJobs } from './urgent-jobs.js'
 import { WaitingLeases } from './waiting-leases.js'
 
 /** The charts span minutes, so they need fewer updates than the members' states. */
@@ -24,9 +25,12 @@ const CHART = { unit: '/s', spanMs: 300_000, height: 140 }
 
 export function Overview(): JSX.Element {
   const readsCluster = useMay()('cluster:read')
+  const jobs = useUrgentJobs()
   return (
     <Page title="Overview">
-      {readsCluster ? <Status /> : <Permissions />}
+      <JobsNotice poll={jobs} />
+      {readsCluster ? <Status jobs={jobs} /> : <Permissions />}
+      {!readsCluster && <UrgentJobs poll={jobs} />}
       {!readsCluster && <ThrottledQuotas />}
       {!readsCluster && <WaitingLeases />}
       <RecentEvents />
@@ -34,7 +38,7 @@ export function Overview(): JSX.Element {
   )
 }
 
-function Status(): JSX.Element {
+function Status({ jobs }: { jobs: JobsPoll }): JSX.Element {
   const status = usePoll<Cluster>('cluster')
   const activity = usePoll<Activity>('cluster/activity', { intervalMs: ACTIVITY_INTERVAL_MS })
   // Old data stays visible during an outage, but it is no evidence that all is well.
@@ -45,6 +49,7 @@ function Status(): JSX.Element {
         <>
           <Findings findings={findingsOf(cluster, activity.data).filter(({ tone }) => isCurrent || tone !== 'good')} />
           <Figures cluster={cluster} />
+          <UrgentJobs poll={jobs} />
           <ThrottledQuotas />
           <WaitingLeases />
           <Loaded poll={activity}>{(data) => <Rates activity={data} />}</Loaded>

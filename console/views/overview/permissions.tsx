@@ -10,6 +10,7 @@ import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
 
 const READABLE = [
+  ['lease:read', 'jobs', 'Jobs'],
   ['lease:read', 'leases', 'Leases'],
   ['quota:read', 'quotas', 'Quotas'],
   ['pool:read', 'pools', 'Pools'],

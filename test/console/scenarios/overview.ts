@@ -61,7 +61,7 @@ export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<vo
   await fixture.open('#/overview', { role: [{ prefix: 'overview/team/', verbs: ['lease:read', 'history:read'] }] })
   await card(page, 'Recent events').getByRole('link', { name: 'overview/team/job' }).waitFor()
   t.notMatch(await page.getByRole('main').innerText(), /secret|do not allow/)
-  const link = card(page, 'Your permissions').getByRole('link')
+  const link = card(page, 'Your permissions').getByRole('link', { name: 'Leases' })
   t.equal(await link.getAttribute('href'), '#/leases?prefix=overview%2Fteam%2F', 'it links to what the role may read')
   await fixture.audit(t, page)
 }

@@ -1,0 +1,67 @@
+/** The jobs, leaders and partition groups that are failing, overdue or unowned, among those that the caller may read. */
+import type { Body } from '@leasehold/server/bodies'
+import { Fragment, type JSX } from 'preact'
+import { useContext } from 'preact/hooks'
+import { query } from '../../api/request.js'
+import { type Poll, usePoll } from '../../api/use-poll.js'
+import { IdentityContext } from '../../app/identity.js'
+import { href } from '../../app/route.js'
+import { formatCount } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Notice } from '../../ui/notice.js'
+import { JobTable } from '../jobs/job-table.js'
+import { countUrgent, needsAttention } from '../jobs/model.js'
+import { StaleNote } from '../jobs/parts.js'
+
+const SHOWN = 5
+const COUNTED = 50
+/** To order a page by status, the member reads every record. */
+const INTERVAL_MS = 15_000
+
+export type JobsPoll = Poll<Body<'JobPage'>>
+
+export function useUrgentJobs(): JobsPoll {
+  const { access, rules } = useContext(IdentityContext)
+  const mayRead = access === 'off' || rules.some(({ verbs }) => verbs.includes('lease:read'))
+  const resource = mayRead ? `jobs${query({ limit: COUNTED })}` : null
+  return usePoll(resource, { intervalMs: INTERVAL_MS, toleratesOlderMember: true })
+}
+
+/** One sentence with the counts, or nothing if no work needs attention. */
+export function JobsNotice({ poll: { data } }: { poll: JobsPoll }): JSX.Element | null {
+  const counts = data === undefined ? [] : countUrgent(data)
+  if (counts.length === 0) return null
+  return (
+    <Notice tone={counts[0]!.status === 'failing' ? 'bad' : 'warn'}>
+      <strong>Some work needs attention:</strong>{' '}
+      {counts.map(({ status, text }, index) => (
+        <Fragment key={status}>
+          {index > 0 && ', '}
+          <a href={href('jobs', { status })}>{text}</a>
+        </Fragment>
+      ))}
+      .
+    </Notice>
+  )
+}
+
+/** Renders nothing unless outcomes are recorded. Partitions that may only be moving get a note, and no row. */
+export function UrgentJobs({ poll }: { poll: JobsPoll }): JSX.Element | null {
+  const jobs = poll.data?.jobs ?? []
+  if (jobs.length === 0) return null
+  const urgent = jobs.filter(needsAttention)
+  const partlyUnowned = jobs.filter((job) => job.unowned && !needsAttention(job)).length
+  const note = urgent.length === 0 ? 'none is failing or overdue' : urgent.length > SHOWN && `the ${SHOWN} most urgent`
+  return (
+    <Card title="Jobs" note={note} actions={<a href={href('jobs')}>All jobs</a>}>
+      {urgent.length > 0 && <JobTable label="Jobs that need attention" jobs={urgent.slice(0, SHOWN)} />}
+      {partlyUnowned > 0 && (
+        <p class="muted">
+          Some partitions of <a href={href('jobs', { status: 'unowned' })}>{formatCount(partlyUnowned, 'group')}</a> are
+          unowned. That is normal while they move between workers.
+        </p>
+      )}
+      <StaleNote poll={poll} />
+    </Card>
+  )
+}
