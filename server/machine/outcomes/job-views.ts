@@ -65,7 +65,7 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
   let last: OutcomeRecord | undefined
   for (const record of all) if (record.kind !== 'workers' && record.token > (last?.token ?? -1)) last = record
   if (last === undefined) return null
-  const { kind: lastKind, slots: slotCount, window } = last
+  const { kind: lastKind, slots: slotCount } = last
   // The others remain from an earlier count, or from another use of the name.
   const records = all.filter(({ kind, slot }) => kind === lastKind && slot < slotCount)
   const kind = lastKind === 'job' || lastKind === 'leader' ? lastKind : 'group'
@@ -101,7 +101,7 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
     workersFailing: workers?.failing ?? false,
     expectEveryMs,
     dueAtMs,
-    window: window && { state: window.state, attempts: window.attempts, attemptsMax: window.attemptsMax },
+    window: windowView(last),
     slots,
   }
 }
@@ -126,6 +126,13 @@ function combine(slots: readonly Part[], workers: Part | null): Part {
     if (lastFailure === null || part.lastFailure.atMs > lastFailure.atMs) lastFailure = part.lastFailure
   }
   return { failing, failures, lastFailure }
+}
+
+/** Once its kept grant has expired, no caller is waiting to retry. */
+function windowView({ window, keptToken }: OutcomeRecord): JobView['window'] {
+  if (window === null) return null
+  const { state, attempts, attemptsMax } = window
+  return { state: state === 'retrying' && keptToken === 0 ? 'failed' : state, attempts, attemptsMax }
 }
 
 function holdersOf(grants: ReadonlyMap<number, Lease>): string[] {

@@ -111,3 +111,25 @@ t.test("a listing is by name, and deleting a group deletes its workers' record",
   t.strictSame([f.names, f.machine.outcomeRecordCount], [['a', 'b/1', 'b/2', 'c/workers'], 4])
   t.equal(f.machine.holders('b/0').length, 3)
 })
+
+t.test('a scheduled job stays failing during its next run, but a daemon does not', async (t) => {
+  const f = new OutcomeFixture()
+  f.run('succeeded', JOB, SUCCESS)
+  f.pass(1)
+  const jobs = { succeeded: JOB, expected: { ...JOB, expectEveryMs: 24 * HOUR_MS }, daemon: JOB }
+  for (const [name, start] of Object.entries(jobs)) f.run(name, start, FAILURE)
+  f.pass(HOUR_MS)
+  for (const [name, start] of Object.entries(jobs)) f.start(name, start)
+  t.strictSame(
+    Object.keys(jobs).map((name) => f.job(name).status),
+    ['failing', 'failing', 'ok'],
+  )
+})
+
+t.test('a window that no caller retries shows as failed, and its record can be evicted', async (t) => {
+  const f = new OutcomeFixture()
+  f.run('j', { ...JOB, attempts: 3, atLeastMs: 0 }, FAILURE)
+  t.strictSame([f.job('j').window?.state, f.machine.outcomeRecordsInUse], ['retrying', 1])
+  f.pass(20_000)
+  t.strictSame([f.job('j').window?.state, f.machine.outcomeRecordsInUse], ['failed', 0])
+})
