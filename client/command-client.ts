@@ -9,7 +9,7 @@ import { systemEnvironment } from './core/environment.js'
 import { LeaseLostError } from './errors.js'
 import { type AcquireArgs, acquire, checkAcquire } from './lease/acquire.js'
 import type { Grant } from './lease/grant.js'
-import { type Attempt, JobLoop } from './lease/job.js'
+import { type Attempt, JobLoop, unreportedSuccess } from './lease/job.js'
 import { Lease } from './lease/lease.js'
 import { LeaseReader } from './lease/lease-reader.js'
 import { asJob, type RunOnceOptions, type RunOnceResult } from './lease/run-once.js'
@@ -71,7 +71,11 @@ export class CommandClient extends LeaseClient {
       await sendRequest(this.#core, { timeoutMs }, { operation: LEASE_OPS.release, args, ok: ignore }).catch(ignore)
     }
     grant.keepUntilMs = keepMs > 0 ? this.#core.clocks.monotonicMs() + keepMs : null
-    return (await grant.release({ timeoutMs })) === null
+    if (!outcomes?.hasSucceeded) return (await grant.release({ timeoutMs })) === null
+    // Without its release, a success would count as a crash.
+    const released = grant.release({ timeoutMs: this.#core.timeoutMs })
+    released.catch((error: unknown) => this.#core.warn(unreportedSuccess(info.name, error)))
+    return (await released) === null
   }
 
   #checkJob(name: string, { atLeastMs, attempts, expectEvery, ...options }: JobOptions): AcquireArgs {

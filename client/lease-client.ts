@@ -164,7 +164,7 @@ export class LeaseClient implements AsyncDisposable {
    * Runs a scheduled job in only one of the processes that call this at about the same time. The others skip it. The
    * lease stays held until the work has ended and `atLeast` has passed, even if the work throws, the client is closed or
    * the process dies. The call does not wait for that. To let another caller try, the work calls {@link Lease.release}.
-   * From `close({ drain })` on, every call skips the job.
+   * From `close({ drain })` on, every call skips the job, and one that is waiting for an attempt throws `CLOSED`.
    *
    * The cluster records each run's outcome, which `leasehold jobs` and the console show. A failed run is repeated only with
    * `attempts`. Without that, a later caller is skipped, and gets the `failure`.

@@ -11,6 +11,9 @@ const HANG_BACKOFF_MS = [0, 0, 0, 300_000, 3_600_000]
 /** The lease that the workers of a group hold. */
 export const workersNameOf = (group: string): string => `${group}${WORKERS_SUFFIX}`
 
+/** The inverse of `workersNameOf`. */
+export const groupNameOf = (workers: string): string => workers.slice(0, -WORKERS_SUFFIX.length)
+
 /** How long a partition does not run after this many failed rounds in a row: 1 s after three, and 30 s after eight. */
 export const errorBackoffMs = (failures: number): number =>
   failures === 0 ? 0 : Math.min(ERROR_BACKOFF_MS.max, ERROR_BACKOFF_MS.first * 2 ** Math.min(failures - 1, 16))

@@ -6,7 +6,14 @@
  */
 
 import { type JobHeld, LEASE_OPS } from '@leasehold/protocol/core'
-import { JobFailedError, type JobFailure, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
+import {
+  closedError,
+  JobFailedError,
+  type JobFailure,
+  LeaseHeldError,
+  LeaseholdError,
+  LeaseLostError,
+} from '../errors.js'
 import { ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
 import { jitter } from '../util/backoff.js'
@@ -26,6 +33,8 @@ export interface JobDeps extends AcquireDeps {
 
 /** The time between a waiting caller's acquires. The longest leaves it two before a holder that has failed may retry. */
 const POLL_MS = { first: 200, max: 2_000 }
+/** A caller whose attempt failed retries this much later, so that it also follows others with the same holder name. */
+const OWN_FAILURE_MS = 500
 
 /** Runs one attempt and releases its lease. If it throws, the attempt has failed. */
 export type Attempt<T> = (lease: Lease) => Promise<T>
@@ -68,12 +77,15 @@ export class JobLoop<T> {
         poll = 0
       } else if (this.#isOver(got)) return this.#skipped()
       const pollMs = Math.min(POLL_MS.max, POLL_MS.first * 2 ** poll) * (1 - jitter(session.seed, poll, 0) / 4)
-      const retryInMs = (got instanceof Lease ? 0 : got?.retryInMs) || pollMs
-      await sleep(this.#deps, Math.min(pollMs, retryInMs), this.#args.callOptions.signal).catch((error: unknown) => {
+      const retryInMs = got instanceof Lease ? 0 : (got?.retryInMs ?? 0)
+      const laterMs = this.#own === null ? 0 : OWN_FAILURE_MS
+      const delayMs = retryInMs > 0 && retryInMs <= pollMs + laterMs ? retryInMs + laterMs : pollMs
+      await sleep(this.#deps, delayMs, this.#args.callOptions.signal).catch((error: unknown) => {
         if (!shutdown.hasBegun) throw this.#own?.error ?? error
       })
     }
-    if (this.#own !== null) throw this.#own.error
+    // A caller that has waited must not look as if the job had been done.
+    if (this.#window !== 0) throw this.#own?.error ?? closedError('no')
     return this.#skipped()
   }
 
@@ -110,6 +122,7 @@ export class JobLoop<T> {
       return null
     } finally {
       if (grant.outcomes?.isLate) await reportLate(this.#deps, grant)
+      else await waitForReport(this.#deps, grant)
     }
   }
 
@@ -127,8 +140,27 @@ export class JobLoop<T> {
   }
 
   #skipped(): RunOnceResult<T> {
-    return { ran: false, value: undefined, ...(this.#failure !== null && { failure: this.#failure }) }
+    const failure = this.#failure
+    if (failure === null) return { ran: false, value: undefined }
+    // A queue that retries the call would otherwise log only a success.
+    if (this.#args.attempts === undefined)
+      this.#deps.warn(
+        `skipped ${this.#args.name}, whose run failed on ${failure.holder} with ${failure.error}; set attempts to repeat a failed run`,
+      )
+    return { ran: false, value: undefined, failure }
   }
+}
+
+export const unreportedSuccess = (name: string, error: unknown): string =>
+  `${name} succeeded, but may be recorded as expired, because its release failed: ${(error as Error).message}`
+
+/** The process may exit next, and without its release the run would count as a crash. Never rejects. */
+async function waitForReport({ timeoutMs, warn }: JobDeps, grant: Grant): Promise<void> {
+  if (!grant.outcomes?.hasSucceeded || grant.state.request !== 'release') return
+  await grant
+    .releaseCall(null)
+    .wait({ timeoutMs })
+    .catch((error: unknown) => warn(unreportedSuccess(grant.info.name, error)))
 }
 
 /** Repeats a release that was sent before the work ended, now with the outcome. Never rejects. */

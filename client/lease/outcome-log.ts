@@ -68,6 +68,11 @@ export class OutcomeLog {
     return this.#releasedRuns !== null && this.#releasedRuns < this.#runs
   }
 
+  /** Whether the latest run or round succeeded. */
+  get hasSucceeded(): boolean {
+    return this.#runs > 0 && this.#failures === 0
+  }
+
   succeeded(): void {
     this.#runs++
     this.#failures = 0

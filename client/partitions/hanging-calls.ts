@@ -1,6 +1,7 @@
 /**
  * A worker's calls that still run although their partition's lease has ended. Each may hold a connection. It reports them
- * to the cluster, which bounds them for the whole group, and bounds its own by the same rule.
+ * to the cluster, which bounds them for the whole group, and bounds its own by the same rule. That also
+ * covers a partition that succeeds between its hangs, and a cluster that keeps no records.
  */
 
 import { hangBackoffMs } from '@leasehold/protocol/core'
@@ -15,6 +16,8 @@ export interface HangingCall {
 export type ReportHang = (call: HangingCall, ttlMs: number) => void
 
 const REPORTS_PER_TTL = 3
+/** Leaves room for the cluster to end a backoff early. */
+const RECORDED_EXTRA_CALLS = 2
 
 export class HangingCalls {
   readonly #report: ReportHang
@@ -53,8 +56,9 @@ export class HangingCalls {
   }
 
   /** How much longer this worker starts no call for the partition: 0 to Infinity. */
-  backoffMs(partition: number, nowMs: number): number {
+  backoffMs(partition: number, nowMs: number, isRecorded: boolean): number {
     const starts = [...this.#calls].flatMap(([call, { sinceMs }]) => (call.partition === partition ? sinceMs : []))
-    return Math.max(0, ...starts.map((sinceMs) => sinceMs + hangBackoffMs(starts.length) - nowMs))
+    const counted = Math.max(0, starts.length - (isRecorded ? RECORDED_EXTRA_CALLS : 0))
+    return Math.max(0, ...starts.map((sinceMs) => sinceMs + hangBackoffMs(counted) - nowMs))
   }
 }

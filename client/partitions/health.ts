@@ -1,9 +1,10 @@
 /**
- * When a worker on which nothing succeeds leaves its group, and when it returns. It is pure.
+ * When a worker on which nothing succeeds leaves its group, and when it returns. It is pure. A round that finds no work proves
+ * little, so a worker also leaves if a partition fails in two tenures while its others are only idle.
  *
  * A worker cannot tell whether it or its partitions are at fault, so it leaves for one **turn**: long enough for others to
  * try them. If the partition fails there too, it returns, and that does not count against it. Otherwise it stays out for a
- * backoff that grows until a round succeeds on it.
+ * backoff that grows until it does some work, or has stayed for a while.
  */
 
 import { errorBackoffMs } from '@leasehold/protocol/core'
@@ -13,6 +14,10 @@ import type { FailureCause } from '../lease/outcome-log.js'
 const ABSENCE_MS = [0, 15_000, 60_000, 120_000]
 /** The shortest while its calls still hang, since each return would add more. */
 const HANGING_ABSENCE_MS = 60_000
+/** After this long, an earlier absence no longer matters. */
+const MEMORY_MS = 300_000
+/** A running call looks healthy once it has taken twice as long as the one that failed, and this much longer. */
+const OUTLAST_MS = 2_000
 
 /** A tenure that its failures have ended. */
 export interface FailedTenure {
@@ -23,6 +28,27 @@ export interface FailedTenure {
   /** Whether all of them were in this tenure. */
   readonly wasHealthy: boolean
   readonly cause: FailureCause
+  /** How long its last call took. */
+  readonly callMs: number
+}
+
+/** A tenure that counts toward the worker's share. */
+export interface KeptTenure {
+  readonly failing: boolean
+  /** Whether its latest round returned 'idle'. */
+  readonly isIdle: boolean
+  /** How long its running call has taken, or 0. */
+  readonly callMs: number
+}
+
+/** A partition whose latest tenure here failed. */
+interface FailedPartition {
+  readonly tenure: FailedTenure
+  readonly backoffEndMs: number
+  /** The worker's count of busy rounds at that time. */
+  readonly busyRounds: number
+  /** When the worker last left while it was failing. */
+  leftMs: number
 }
 
 interface Absence extends FailedTenure {
@@ -42,27 +68,29 @@ export interface AbsenceFacts {
   readonly failedToken: number
 }
 
+/** A round without end never shows that its partition has recovered, except by lasting. */
+const mayWork = ({ failing, callMs }: KeptTenure, failed: FailedTenure): boolean =>
+  !failing || callMs > 2 * failed.callMs + OUTLAST_MS
+
 export class Health {
   /** The latest failed tenure since a round last succeeded. */
   #failed: FailedTenure | null = null
+  /** A second failed tenure of one partition, with no busy round on this worker since the first. */
+  #stalled: FailedTenure | null = null
   #absence: Absence | null = null
   #strikes = 0
-  /** The partitions whose latest tenure here failed, and when they may run again. */
-  readonly #partitions = new Map<number, { readonly failures: number; readonly backoffEndMs: number }>()
+  #returnedMs = Number.NEGATIVE_INFINITY
+  #busyRounds = 0
+  readonly #partitions = new Map<number, FailedPartition>()
 
   /** Null while the worker belongs in the group. */
   get absence(): FailedTenure | null {
     return this.#absence
   }
 
-  /** Whether a tenure has failed since a round last succeeded. */
-  get hasFailed(): boolean {
-    return this.#failed !== null
-  }
-
   /** The partition's consecutive failures when it last failed here, or 0 if it has succeeded since. */
   failuresOf(partition: number): number {
-    return this.#partitions.get(partition)?.failures ?? 0
+    return this.#partitions.get(partition)?.tenure.failures ?? 0
   }
 
   /** The partition's backoff by this worker's own failures, for a cluster that keeps no record. */
@@ -70,29 +98,46 @@ export class Health {
     return Math.max(0, (this.#partitions.get(partition)?.backoffEndMs ?? 0) - nowMs)
   }
 
-  succeeded(partition: number): void {
+  /** A round is busy unless it returned 'idle'. */
+  succeeded(partition: number, isBusy: boolean): void {
     this.#failed = null
-    this.#strikes = 0
     this.forget(partition)
+    if (!isBusy) return
+    this.#busyRounds++
+    this.#stalled = null
+    this.#strikes = 0
   }
 
   /** The partition has succeeded, here or elsewhere. */
   forget(partition: number): void {
     this.#partitions.delete(partition)
+    if (this.#stalled?.partition === partition) this.#stalled = null
   }
 
   failed(tenure: FailedTenure, nowMs: number): void {
     const { partition, failures } = tenure
+    const busyRounds = this.#busyRounds
+    const earlier = this.#partitions.get(partition)
+    const leftMs = earlier?.leftMs ?? Number.NEGATIVE_INFINITY
     this.#failed = tenure
-    this.#partitions.set(partition, { failures, backoffEndMs: nowMs + errorBackoffMs(failures) })
+    if (earlier?.busyRounds === busyRounds && nowMs - leftMs >= MEMORY_MS)
+      this.#stalled = { ...tenure, wasHealthy: earlier.tenure.wasHealthy }
+    this.#partitions.set(partition, { tenure, backoffEndMs: nowMs + errorBackoffMs(failures), busyRounds, leftMs })
   }
 
-  /** Starts an absence. `hasFailed` must be true. Returns how many in a row are the worker's fault, or 0 if that is unknown. */
-  leave(nowMs: number, turnMs: number): number {
-    const failed = this.#failed!
-    this.#failed = null
-    this.#absence = { ...failed, sinceMs: nowMs, turnEndMs: nowMs + this.backoffMs(failed.partition, nowMs) + turnMs }
-    return this.#strikes > 0 && failed.wasHealthy ? this.#strikes + 1 : 0
+  /** The failed tenure because of which the worker should leave, or null. */
+  reasonToLeave(kept: readonly KeptTenure[]): FailedTenure | null {
+    const [failed, stalled] = [this.#failed, this.#stalled]
+    if (failed !== null && !kept.some((tenure) => mayWork(tenure, failed))) return failed
+    return stalled !== null && kept.every((tenure) => tenure.isIdle || !mayWork(tenure, stalled)) ? stalled : null
+  }
+
+  /** Starts an absence. Returns how many in a row are the worker's fault, or 0 if that is unknown. */
+  leave(reason: FailedTenure, nowMs: number, turnMs: number): number {
+    if (nowMs - this.#returnedMs >= MEMORY_MS) this.#strikes = 0
+    for (const partition of this.#partitions.values()) partition.leftMs = nowMs
+    this.#absence = { ...reason, sinceMs: nowMs, turnEndMs: nowMs + this.backoffMs(reason.partition, nowMs) + turnMs }
+    return this.#strikes > 0 && reason.wasHealthy ? this.#strikes + 1 : 0
   }
 
   /** Ends the absence if it is time. */
@@ -109,11 +154,13 @@ export class Health {
       if (nowMs < absence.sinceMs + absenceMs) return
       this.#strikes++
     }
-    this.endAbsence()
+    this.endAbsence(nowMs)
   }
 
-  endAbsence(): void {
+  endAbsence(nowMs: number): void {
+    if (this.#absence !== null) this.#returnedMs = nowMs
     this.#absence = null
     this.#failed = null
+    this.#stalled = null
   }
 }

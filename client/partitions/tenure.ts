@@ -25,6 +25,8 @@ import type { Permits } from './permits.js'
 
 const IDLE_MS_MAX = 1_000
 const FAILURES_MAX = 3
+/** A call that throws after this long, such as a stream that is dropped, starts a new count. */
+const LONG_CALL_MS = 300_000
 const RETRY_MS = { base: 500, max: 2_000 }
 /** Only hanging calls cause a longer backoff than this. It ends when they return, so the owner polls it. */
 const ERROR_BACKOFF_MS_MAX = errorBackoffMs(Number.POSITIVE_INFINITY)
@@ -42,11 +44,11 @@ export interface TenureOwner {
   /** Null without a `concurrency`. */
   readonly permits: Permits | null
   /** How long the partition must not run because of this worker's own hanging calls. */
-  ownBackoffMs(partition: number): number
+  ownBackoffMs(partition: number, isRecorded: boolean): number
   /** Reads the partition's backoff from the cluster. */
   groupBackoffMs(partition: number): Promise<number>
   /** A round has succeeded, `ranMs` after the tenure's setup. */
-  succeeded(partition: number, ranMs: number): void
+  succeeded(partition: number, ranMs: number, isBusy: boolean): void
   failed(tenure: FailedTenure): void
   stop(): void
   report(error: unknown, partition: number): void
@@ -70,6 +72,8 @@ export class Tenure<State> {
   #backoffMs: number
   #hasTimedOut = false
   #lastCallThrew = false
+  #isIdle = false
+  #callStartMs = 0
   #hasReportedLoss = false
 
   constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease, inherited: Inheritance) {
@@ -106,6 +110,15 @@ export class Tenure<State> {
   }
   get failedHere(): boolean {
     return this.#ownFailures > 0
+  }
+  get isIdle(): boolean {
+    return this.#isIdle
+  }
+  get callMs(): number {
+    return this.inCall ? this.#sinceCallStartMs : 0
+  }
+  get #sinceCallStartMs(): number {
+    return this.#deps.clocks.monotonicMs() - this.#callStartMs
   }
   get lastCallThrew(): boolean {
     return this.#lastCallThrew
@@ -166,7 +179,7 @@ export class Tenure<State> {
     const isPolled = this.#backoffMs > ERROR_BACKOFF_MS_MAX
     let endMs = clocks.monotonicMs() + this.#backoffMs
     for (let polls = 0; this.kept; polls++) {
-      const ownMs = this.#owner.ownBackoffMs(partition)
+      const ownMs = this.#owner.ownBackoffMs(partition, this.#grant.outcomes?.recorded !== undefined)
       this.#backoffMs = Math.max(0, endMs - clocks.monotonicMs(), ownMs)
       if (this.#backoffMs === 0) return
       if (polls === 0 && (isPolled || ownMs > 0)) this.#reportHangs(ownMs > 0)
@@ -182,7 +195,15 @@ export class Tenure<State> {
     const detail = `several calls for partition ${partition} still hang, so it does not run until one returns${limit}; give the work a timeout, or make it stop on its signal`
     this.#owner.report(new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' }), partition)
     // Another worker may be able to run it.
-    if (areOwn) this.#owner.failed({ partition, token, failures: this.#failures, wasHealthy: false, cause: TIMEOUT })
+    if (areOwn)
+      this.#owner.failed({
+        partition,
+        token,
+        failures: this.#failures,
+        wasHealthy: false,
+        cause: TIMEOUT,
+        callMs: this.lease.ttlMs,
+      })
   }
 
   async #runRounds(): Promise<void> {
@@ -216,6 +237,7 @@ export class Tenure<State> {
   }
 
   #callFailed(error: unknown): void {
+    if (this.#sinceCallStartMs >= LONG_CALL_MS) this.#ownFailures = 0
     const failed = this.#countFailure(causeOf(error, this.#deps.recordErrorMessages))
     if (this.#ownFailures < FAILURES_MAX) return
     this.end(`is being released, because its work failed ${FAILURES_MAX} times in a row`)
@@ -226,7 +248,8 @@ export class Tenure<State> {
     this.#ownFailures++
     this.#grant.outcomes?.failed(cause)
     const failures = ++this.#failures
-    return { partition: this.partition, token: this.token, failures, wasHealthy: failures === this.#ownFailures, cause }
+    const wasHealthy = failures === this.#ownFailures
+    return { partition: this.partition, token: this.token, failures, wasHealthy, cause, callMs: this.#sinceCallStartMs }
   }
 
   /** Runs `setup` until it has succeeded, and then one round at a time. */
@@ -249,6 +272,7 @@ export class Tenure<State> {
       if (decision === 'stop') this.#owner.stop()
       else if (decision !== 'again' && decision !== 'idle' && !signal.aborted)
         throw invalidArgument(`the work must return 'again', 'idle' or 'stop', not ${describe(decision)}`)
+      this.#isIdle = decision === 'idle'
       if (!this.#hasTimedOut) this.#roundSucceeded(this.#deps.clocks.monotonicMs() - atMs)
       return decision === 'idle' ? 'idle' : 'again'
     } finally {
@@ -261,7 +285,7 @@ export class Tenure<State> {
     this.#ownFailures = 0
     this.#grant.outcomes?.succeeded()
     // Work that only ends on its signal says nothing about the worker.
-    if (!this.#ending.signal.aborted) this.#owner.succeeded(this.partition, ranMs)
+    if (!this.#ending.signal.aborted) this.#owner.succeeded(this.partition, ranMs, !this.#isIdle)
   }
 
   async #cleanUp(): Promise<void> {
@@ -289,6 +313,7 @@ export class Tenure<State> {
     this.#betweenCalls = null
     const renewal = renewForMs === null ? null : new BoundedRenewal(this.#deps, this.#grant, renewForMs, onLimit)
     this.#lastCallThrew = true
+    this.#callStartMs = this.#deps.clocks.monotonicMs()
     try {
       const result = await call()
       this.#lastCallThrew = false

@@ -83,16 +83,16 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     if (this.#failure !== null) throw this.#failure.error
   }
 
-  ownBackoffMs(partition: number): number {
-    return this.#hanging.backoffMs(partition, this.#nowMs)
+  ownBackoffMs(partition: number, isRecorded: boolean): number {
+    return this.#hanging.backoffMs(partition, this.#nowMs, isRecorded)
   }
 
   async groupBackoffMs(partition: number): Promise<number> {
     return (await this.#group.backoffOf(partition)).backoffMs
   }
 
-  succeeded(partition: number, ranMs: number): void {
-    this.#health.succeeded(partition)
+  succeeded(partition: number, ranMs: number, isBusy: boolean): void {
+    this.#health.succeeded(partition, isBusy)
     this.#timedOutMs = Number.NEGATIVE_INFINITY
     if (ranMs >= RECOVERED_MS) this.#hanging.forget(partition)
   }
@@ -135,7 +135,8 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     this.#trackHangs()
     const kept = [...this.#tenures].filter((tenure) => tenure.kept)
     const mayWork = kept.some(({ failing }) => !failing)
-    if (this.#health.hasFailed && !mayWork && workers.length > 1) await this.#leave()
+    const reason = this.#health.reasonToLeave(kept)
+    if (reason !== null && workers.length > 1) await this.#leave(reason)
     const wanted = shareOf(workers, token) - kept.length
     if (wanted < 0) this.#shed(kept, -wanted)
     if (workers[0]!.count !== count)
@@ -160,9 +161,9 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   }
 
   /** Throws, since the worker then stands by. */
-  async #leave(): Promise<never> {
-    const times = this.#health.leave(this.#nowMs, this.#turnMs)
-    const { cause } = this.#health.absence!
+  async #leave(reason: FailedTenure): Promise<never> {
+    const times = this.#health.leave(reason, this.#nowMs, this.#turnMs)
+    const { cause } = reason
     this.#endTenures('is being released, because nothing succeeds on its worker')
     await this.#group.leave(times === 0 ? undefined : { cause, times })
     throw absentError()
@@ -213,7 +214,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     void tenure.run().then(() => {
       this.#tenures.delete(tenure)
       // The call was only slow, as behind a table lock.
-      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) health.endAbsence()
+      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) health.endAbsence(this.#nowMs)
     })
   }
 

@@ -171,9 +171,9 @@ class Attempts(OutcomeCase):
         def work(lease):
             self.start_waiter(self.fail, attempts=2)
             self.waiter_client.close(drain=HANG)
-            return self.waiter.result(HANG)
+            return self.waiter.exception(HANG)
 
-        self.assertEqual(self.once(work, attempts=2).value, RunResult(False, None))
+        self.assertEqual(self.once(work, attempts=2).value.code, "CLOSED")
 
     def test_a_lone_task_retries_by_itself(self):
         async def work(lease):

@@ -83,6 +83,7 @@ import { type LeaseSearch, type SearchResult, searchLeases } from './leases/sear
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { type JobView, jobView, jobViews } from './outcomes/job-views.js'
 import { backoffMsOf } from './outcomes/runs.js'
+import { isNobodyWorking } from './outcomes/workers.js'
 import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
 import { DONE } from './replies.js'
@@ -336,7 +337,9 @@ export class Machine {
     const record = this.#state().outcomes.get(name, slot)
     if (record === undefined) return { backoffMs: 0, failedToken: 0 }
     const failedToken = record.failures > 0 ? record.lastFailure!.token : 0
-    return { backoffMs: backoffMsOf(this.#state(), record), failedToken }
+    const backoffMs = backoffMsOf(this.#state(), record)
+    const isWaived = backoffMs > 0 && record.kind === 'workers' && isNobodyWorking(this.#state(), record)
+    return { backoffMs: isWaived ? 0 : backoffMs, failedToken }
   }
 
   get outcomeRecordCount(): number {

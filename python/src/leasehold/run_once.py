@@ -21,7 +21,7 @@ from ._outcomes import Recording
 from ._runtime import lock
 from ._transport import Transport, jitter
 from ._watch import Work, check_renew_for
-from .errors import JobFailedError, JobFailure, LeaseHeldError, LeaseholdError, is_transient
+from .errors import JobFailedError, JobFailure, LeaseHeldError, LeaseholdError, closed_error, is_transient
 from .lease import Acquisition, Grant, JobHeldError, LeaseOptions
 
 T = TypeVar("T")
@@ -31,6 +31,8 @@ _ATTEMPTS_MAX = 100
 _WARNED_JOBS_MAX = 1000
 # The time between a waiting caller's acquires. The longest leaves it two before a holder that has failed may retry.
 _POLL_FIRST, _POLL_MAX = 0.2, 2.0
+# A caller whose attempt failed retries this much later, so that it also follows others with the same holder name.
+_OWN_FAILURE_DELAY = 0.5
 _TICK = 0.05  # How often a waiting caller checks whether the client is closing.
 
 
@@ -43,6 +45,10 @@ class RunResult(Generic[T]):
 
     def __bool__(self) -> bool:
         return self.ran
+
+    def __repr__(self) -> str:
+        failure = "" if self.failure is None else f", failure={self.failure!r}"
+        return f"RunResult(ran={self.ran!r}, value={self.value!r}{failure})"
 
     @property
     def failure(self) -> JobFailure | None:
@@ -111,8 +117,8 @@ class _Job(Generic[T]):
                 if isinstance(result := await self._run_or_skip(), RunResult):
                     return result
                 await self._pause(retry_in=result)
-            if self._own_error is not None:
-                raise self._own_error
+            if self._recording.window:  # A caller that has waited must not look as if the job had been done.
+                raise self._own_error or closed_error()
             return _skipped(self._failure)
         except BaseException:
             await self._acquisition.abandon()
@@ -136,6 +142,10 @@ class _Job(Generic[T]):
         else:
             return await self._attempt(grant)
         if job is None or self._is_over(job):  # The holder of a plain lock records nothing.
+            # A queue that retries the call would otherwise log only a success.
+            if (failure := self._failure) and self._recording.attempts is None:
+                message = "skipped %s, whose run failed on %s with %s; set attempts to repeat a failed run"
+                log.warning(message, self._name, failure.holder, failure.error)
             return _skipped(self._failure)
         return float(job["retryInMs"]) / 1000
 
@@ -154,7 +164,8 @@ class _Job(Generic[T]):
 
     async def _pause(self, retry_in: float) -> None:
         poll = min(_POLL_MAX, _POLL_FIRST * 2 ** min(self._polls, 16)) * jitter.uniform(0.75, 1)
-        end = time.monotonic() + min(poll, retry_in or poll)
+        later = 0.0 if self._own_error is None else _OWN_FAILURE_DELAY
+        end = time.monotonic() + (retry_in + later if 0 < retry_in <= poll + later else poll)
         self._polls += 1
         while not (self._activity.draining or self._transport.closed) and (left := end - time.monotonic()) > 0:
             await self._transport.runtime.sleep(min(left, _TICK))

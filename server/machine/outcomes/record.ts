@@ -53,6 +53,7 @@ export interface OutcomeRecord extends Row {
   startedAtMs: number
   endedAtMs: number
   succeededAtMs: number
+  /** Of the latest success. A partition's hanging calls with earlier tokens do not count, so a probe raises it too. */
   succeededToken: number
   /** Consecutive failures. */
   failures: number

@@ -25,6 +25,12 @@ export const CLUSTER_ERRORS = { expired: 'expired', hang: 'hang', unknown: 'fail
 
 /** More calls than this would not lengthen the backoff. */
 const HANGS_MAX = 8
+/**
+ * If partitions 0 and 1 both have this many hanging calls, the cause is probably an outage whose calls will never return.
+ * Partition 0 then probes: its backoff is shorter, and its success ends that of every partition.
+ */
+const PROBE_FROM_HANGS = 3
+const PROBE_BACKOFF_MS = [30_000, 30_000, 60_000, 120_000, 300_000, 300_000]
 
 /** What a record forgets when its name is used for another kind of work. */
 const FORGOTTEN = { failures: 0, lastFailure: null, backoffEndMs: 0, expectEveryMs: 0, hangs: [] } as const
@@ -61,6 +67,7 @@ export function applyReport(state: State, name: string, token: number, report: R
   const record = state.outcomes.byToken(token)
   if (record === undefined) noteWorkerFailure(state, name, token, { failures, error, message })
   if (record?.name !== name || record.token !== token || runs <= record.runs) return
+  if (failures < runs - record.runs && isProbing(state, record)) endHangBackoffs(state, name)
   state.outcomes.update(record, () => {
     const added = runs - record.runs
     // The report replaces the failure that its window counted for an end without one.
@@ -71,6 +78,21 @@ export function applyReport(state: State, name: string, token: number, report: R
     fail(state, record, Math.min(failures, added), error, message)
     if (record.kind === 'partition') record.backoffEndMs = state.time.nowMs + errorBackoffMs(record.failures)
   })
+}
+
+function isProbing(state: State, record: OutcomeRecord): boolean {
+  if (record.slot !== 0 || record.slots === 1 || hangsOf(state, record).length < PROBE_FROM_HANGS) return false
+  const next = state.outcomes.get(record.name, 1)
+  return next !== undefined && hangsOf(state, next).length >= PROBE_FROM_HANGS
+}
+
+function endHangBackoffs(state: State, name: string): void {
+  for (const record of state.outcomes.of(name)) {
+    if (record.hangs.length > 0)
+      state.outcomes.update(record, () =>
+        Object.assign(record, { hangs: [], succeededToken: Math.max(...record.hangs.map(({ token }) => token)) + 1 }),
+      )
+  }
 }
 
 function succeed(state: State, record: OutcomeRecord): void {
@@ -162,7 +184,10 @@ export function backoffMsOf(state: State, record: OutcomeRecord): number {
   if (record.kind === 'workers') return nowMs < record.backoffEndMs ? record.joinDelayMs : 0
   if (record.kind !== 'partition') return 0
   const hangs = hangsOf(state, record)
-  const hangEndMs = Math.max(0, ...hangs.map(({ sinceMs }) => sinceMs + hangBackoffMs(hangs.length)))
+  const forMs = isProbing(state, record)
+    ? PROBE_BACKOFF_MS[hangs.length - PROBE_FROM_HANGS]!
+    : hangBackoffMs(hangs.length)
+  const hangEndMs = Math.max(0, ...hangs.map(({ sinceMs }) => sinceMs + forMs))
   return Math.min(LIMITS.ttlMsMax, Math.max(nowMs, record.backoffEndMs, hangEndMs) - nowMs)
 }
 

@@ -2,6 +2,7 @@
  * The one record that the workers of a partition group share. A failure counts as a repeat only if its worker joined after
  * the previous one, so a lost machine or a rollout that kills every worker counts once.
  */
+import { groupNameOf } from '@leasehold/protocol'
 import type { Lease } from '../leases/lease.js'
 import type { State } from '../state.js'
 import type { Failure, OutcomeRecord } from './record.js'
@@ -21,6 +22,15 @@ export function noteCrash(state: State, lease: Lease, error: string): void {
     record.backoffEndMs = nowMs + CRASH_TTLS.remembered * ttlMs
     fail(state, record, lease, { failures: 1, error, message: null })
   })
+}
+
+/** Whether every partition of the group keeps failing, so that a new worker has nobody to disturb. Only for reads. */
+export function isNobodyWorking({ outcomes }: State, workers: OutcomeRecord): boolean {
+  const partitions = outcomes.of(groupNameOf(workers.name)).filter(({ kind }) => kind === 'partition')
+  return (
+    partitions.length > 0 &&
+    partitions.every(({ failures, lastFailure }) => failures > 1 && lastFailure!.error !== 'expired')
+  )
 }
 
 type Failed = Pick<Failure, 'error' | 'message'> & { readonly failures: number }

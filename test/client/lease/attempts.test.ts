@@ -113,7 +113,7 @@ claim('a run that gives up when renewFor has passed is repeated', async (t, clus
   t.match([runs, await cluster.until(call('b', fail))], [['a', 'a'], { failure: { error: 'timeout' } }])
 })
 
-claim('a waiting caller ends with its signal, and is skipped by a shutdown', async (t, cluster) => {
+claim('a waiting caller ends with its signal, and with a shutdown', async (t, cluster) => {
   const { runs, clients, call } = callers(cluster)
   const first = call('a', () => sleep(cluster, 60_000))
   await cluster.advance(100)
@@ -122,7 +122,7 @@ claim('a waiting caller ends with its signal, and is skipped by a shutdown', asy
   await cluster.advance(10_000)
   stop.abort()
   void clients.get('c')!.close({ drain: '25s' })
-  t.match(await cluster.until(Promise.all(waiting), 500), [{ code: 'ABORTED' }, { ran: false }])
+  t.match(await cluster.until(Promise.all(waiting), 500), [{ code: 'ABORTED' }, { code: 'CLOSED' }])
   await cluster.until(first)
   t.strictSame(runs, ['a'])
 })
@@ -142,6 +142,27 @@ claim('a waiting caller outlasts an outage', async (t, cluster) => {
 claim('work that releases its own lease still reports its outcome', async (t, cluster) => {
   const { runs, call } = callers(cluster)
   t.match(await cluster.until(call('a', (lease) => lease.release())), { ran: true })
+  t.strictSame([await cluster.until(call('b', fail)), runs], [SKIPPED, ['a']])
+})
+
+claim('among callers with one holder name, the one that has not failed goes first', async (t, cluster) => {
+  for (let window = 0; window < 10; window++) {
+    const run = (work: LeaseWork<unknown>) =>
+      cluster.client({ holder: 'shared' }).runOnce(`job-${window}`, { ...OPTIONS, attempts: 2 }, work)
+    const broken = run(fail)
+    await cluster.advance(100 + 170 * window)
+    t.match(await cluster.until(Promise.all([broken, run(() => {})])), [{ ran: false }, { ran: true }])
+  }
+})
+
+claim('a success is recorded although the process exits right after a short outage', async (t, cluster) => {
+  const { runs, clients, call } = callers(cluster)
+  const first = call('a', () => {
+    cluster.partition()
+    void sleep(cluster, 4_000).then(() => cluster.heal())
+  })
+  await cluster.until(first.then(() => clients.get('a')!.close()))
+  await cluster.advance(30_000)
   t.strictSame([await cluster.until(call('b', fail)), runs], [SKIPPED, ['a']])
 })
 

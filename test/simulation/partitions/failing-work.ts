@@ -11,6 +11,8 @@ const DETOUR_MS = 9_000
 const BACKOFF_MS_MAX = 30_000
 /** The fourth may start before the cluster has learned of the third. */
 const CALLS_PER_PARTITION_MAX = 4
+/** The further calls of partition 0 during the longest lock. */
+const PROBES_MAX = 3
 const FOREVER_MS = 1e9
 
 type Event = (fleet: Fleet, rng: Prng) => Promise<void>
@@ -95,7 +97,10 @@ const EVENTS: Readonly<Record<string, Event>> = {
     fail(fleet, fleet.running, { kind: 'hangs', partition: null }, forMs)
     await sleep(fleet, forMs - 1)
     const calls = fleet.running.reduce((sum, worker) => sum + worker.calls, 0)
-    fleet.cluster.invariants.check(calls <= CALLS_PER_PARTITION_MAX * fleet.release.count, `${calls} calls hang`)
+    fleet.cluster.invariants.check(
+      calls <= CALLS_PER_PARTITION_MAX * fleet.release.count + PROBES_MAX,
+      `${calls} calls hang`,
+    )
     await fleet.expectProgress(BACKOFF_MS_MAX, DETOUR_MS)
     await fleet.expectBalance(BACKOFF_MS_MAX, 'the lock')
   },

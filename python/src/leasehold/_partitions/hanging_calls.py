@@ -1,7 +1,7 @@
 """A worker's calls that still run although their partition's lease has ended. Callers hold the lock.
 
 Each may hold a connection. The worker reports them to the cluster, which bounds them for the whole group, and bounds
-its own by the same rule.
+its own by the same rule. That also covers a partition that succeeds between its hangs, and a cluster without records.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from .backoffs import hang_backoff
 
 _REPORTS_PER_TTL = 3
+_RECORDED_EXTRA_CALLS = 2  # Leaves room for the cluster to end a backoff early.
 
 
 @dataclass
@@ -52,7 +53,8 @@ class HangingCalls:
                     call.reported_at = now
                     self._report(partition, token, ttl)
 
-    def backoff(self, partition: int, now: float) -> float:
+    def backoff(self, partition: int, now: float, is_recorded: bool) -> float:
         """How much longer this worker starts no call for the partition. It may be infinite."""
         calls = self._calls.get(partition, {}).values()
-        return max([0.0, *(call.since + hang_backoff(len(calls)) - now for call in calls)])
+        counted = max(0, len(calls) - (_RECORDED_EXTRA_CALLS if is_recorded else 0))
+        return max([0.0, *(call.since + hang_backoff(counted) - now for call in calls)])

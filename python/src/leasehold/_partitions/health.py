@@ -2,18 +2,24 @@
 
 A worker cannot tell whether it or its partitions are at fault, so it leaves for one turn: long enough for others to try
 them. If the partition fails there too, it returns, and that does not count against it. Otherwise it stays out for a
-backoff that grows until a round succeeds on it.
+backoff that grows until it does some work, or has stayed for a while. A round that finds no work proves little, so a
+worker also leaves if a partition fails in two tenures while its others are only idle.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
 
 from .._outcomes import Cause, Recorded
 from .backoffs import error_backoff
 
 _ABSENCE = (0.0, 15.0, 60.0, 120.0)  # By the number of earlier absences that counted against the worker.
 _HANGING_ABSENCE = 60.0  # The shortest while its calls still hang, since each return would add more.
+_MEMORY = 300.0  # After this long, an earlier absence no longer matters.
+_OUTLAST = 2.0  # A running call looks healthy once it has taken twice as long as the failed one, and this much more.
 
 
 @dataclass(frozen=True)
@@ -27,6 +33,31 @@ class FailedTenure:
     was_healthy: bool
     """Whether all of them were in this tenure."""
     cause: Cause
+    call_seconds: float
+    """How long its last call took."""
+
+
+class KeptTenure(Protocol):
+    """A tenure that counts toward the worker's share."""
+
+    @property
+    def failing(self) -> bool: ...
+    @property
+    def is_idle(self) -> bool: ...
+    @property
+    def call_seconds(self) -> float: ...
+
+
+@dataclass
+class _FailedPartition:
+    """A partition whose latest tenure here failed."""
+
+    tenure: FailedTenure
+    backoff_end: float
+    busy_rounds: int
+    """The worker's count of busy rounds at that time."""
+    left_at: float
+    """When the worker last left while it was failing."""
 
 
 @dataclass
@@ -36,46 +67,68 @@ class Absence:
     turn_end: float
 
 
+def _may_work(tenure: KeptTenure, failed: FailedTenure) -> bool:
+    """A round without end never shows that its partition has recovered, except by lasting."""
+    return not tenure.failing or tenure.call_seconds > 2 * failed.call_seconds + _OUTLAST
+
+
 class Health:
     def __init__(self) -> None:
         self.absence: Absence | None = None
         """None while the worker belongs in the group."""
         self._failed: FailedTenure | None = None  # The latest since a round last succeeded.
-        self._strikes = 0
-        # For each partition whose latest tenure here failed, its consecutive failures and when it may run again.
-        self._partitions: dict[int, tuple[int, float]] = {}
-
-    @property
-    def has_failed(self) -> bool:
-        """Whether a tenure has failed since a round last succeeded."""
-        return self._failed is not None
+        # A second failed tenure of one partition, with no busy round on this worker since the first.
+        self._stalled: FailedTenure | None = None
+        self._strikes = self._busy_rounds = 0
+        self._returned_at = -math.inf
+        self._partitions: dict[int, _FailedPartition] = {}
 
     def has_failed_here(self, partition: int) -> bool:
-        return partition in self._partitions and self._partitions[partition][0] > 0
+        return partition in self._partitions and self._partitions[partition].tenure.failures > 0
 
     def own_record(self, partition: int, now: float) -> Recorded:
         """The partition's state by this worker's own failures, for a cluster that keeps no record."""
-        failures, backoff_end = self._partitions.get(partition, (0, now))
-        return Recorded(failures, max(0.0, backoff_end - now))
+        failed = self._partitions.get(partition)
+        return Recorded(failed.tenure.failures, max(0.0, failed.backoff_end - now)) if failed else Recorded(0, 0.0)
 
-    def succeeded(self, partition: int) -> None:
-        self._failed, self._strikes = None, 0
+    def succeeded(self, partition: int, is_busy: bool) -> None:
+        """A round is busy unless it returned "idle"."""
+        self._failed = None
         self.forget(partition)
+        if is_busy:
+            self._busy_rounds += 1
+            self._stalled, self._strikes = None, 0
 
     def forget(self, partition: int) -> None:
         """The partition has succeeded, here or elsewhere."""
         self._partitions.pop(partition, None)
+        if self._stalled is not None and self._stalled.partition == partition:
+            self._stalled = None
 
     def failed(self, tenure: FailedTenure, now: float) -> None:
+        earlier = self._partitions.get(tenure.partition)
+        left_at = earlier.left_at if earlier else -math.inf
         self._failed = tenure
-        self._partitions[tenure.partition] = (tenure.failures, now + error_backoff(tenure.failures))
+        if earlier and earlier.busy_rounds == self._busy_rounds and now - left_at >= _MEMORY:
+            self._stalled = replace(tenure, was_healthy=earlier.tenure.was_healthy)
+        backoff_end = now + error_backoff(tenure.failures)
+        self._partitions[tenure.partition] = _FailedPartition(tenure, backoff_end, self._busy_rounds, left_at)
 
-    def leave(self, now: float, turn: float) -> tuple[Cause, int]:
+    def reason_to_leave(self, kept: Sequence[KeptTenure]) -> FailedTenure | None:
+        """The failed tenure because of which the worker should leave."""
+        failed, stalled = self._failed, self._stalled
+        if failed is not None and not any(_may_work(one, failed) for one in kept):
+            return failed
+        return stalled if stalled and all(one.is_idle or not _may_work(one, stalled) for one in kept) else None
+
+    def leave(self, reason: FailedTenure, now: float, turn: float) -> tuple[Cause, int]:
         """Starts an absence. Returns its cause, and how many in a row are the worker's fault, or 0 if unknown."""
-        failed, self._failed = self._failed, None
-        assert failed is not None
-        self.absence = Absence(failed, now, now + self.own_record(failed.partition, now).backoff + turn)
-        return failed.cause, self._strikes + 1 if self._strikes > 0 and failed.was_healthy else 0
+        if now - self._returned_at >= _MEMORY:
+            self._strikes = 0
+        for partition in self._partitions.values():
+            partition.left_at = now
+        self.absence = Absence(reason, now, now + self.own_record(reason.partition, now).backoff + turn)
+        return reason.cause, self._strikes + 1 if self._strikes > 0 and reason.was_healthy else 0
 
     def poll(
         self,
@@ -104,7 +157,9 @@ class Health:
             if now < absence.since + length:
                 return
             self._strikes += 1
-        self.end_absence()
+        self.end_absence(now)
 
-    def end_absence(self) -> None:
-        self.absence = self._failed = None
+    def end_absence(self, now: float) -> None:
+        if self.absence is not None:
+            self._returned_at = now
+        self.absence = self._failed = self._stalled = None

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 _IDLE_MAX = 1.0
 _FAILURES_MAX = 3
+_LONG_CALL = 300.0  # A call that raises after this long, such as a stream that is dropped, starts a new count.
 _RETRY_BASE, _RETRY_MAX = 0.5, 2.0
 _POLL = 1.0  # How often a tenure that waits for hanging calls checks on them.
 
@@ -65,6 +66,9 @@ class Tenure:
         self.last_call_returned = False
         """Whether the last call of `setup` or the work ended without an exception or a cancellation."""
         self._canceled = False
+        self._call_started_at = 0.0
+        self.is_idle = False
+        """Whether its latest round returned "idle"."""
 
     @property
     def kept(self) -> bool:
@@ -84,6 +88,11 @@ class Tenure:
     def failing(self) -> bool:
         """Whether the partition's latest round failed, here or elsewhere, or it waits out a backoff."""
         return self._failures > 0 or self._backoff > 0
+
+    @property
+    def call_seconds(self) -> float:
+        """How long its running call has taken, or 0."""
+        return time.monotonic() - self._call_started_at if self.in_call else 0.0
 
     @property
     def failed_here(self) -> bool:
@@ -151,6 +160,8 @@ class Tenure:
     def _call_failed(self, error: Exception) -> None:
         cause = cause_of(error, self.grant.transport.record_error_messages)
         with lock():
+            if time.monotonic() - self._call_started_at >= _LONG_CALL:
+                self._own_failures = 0
             failed = self._count_failure(cause)
             if self._own_failures >= _FAILURES_MAX:
                 self.end()
@@ -162,7 +173,8 @@ class Tenure:
         if self.grant.outcomes is not None:
             self.grant.outcomes.failed(cause)
         was_healthy = self._failures == self._own_failures
-        return FailedTenure(self.partition, self.grant.token, self._failures, was_healthy, cause)
+        took = time.monotonic() - self._call_started_at
+        return FailedTenure(self.partition, self.grant.token, self._failures, was_healthy, cause, took)
 
     async def _attempt(self, step: Callable[[], Awaitable[None]]) -> None:
         """Passes the step's exception to the worker."""
@@ -194,7 +206,7 @@ class Tenure:
         # Only hanging calls cause such a long backoff. It ends when they return, so the owner polls it.
         is_polled, is_first = self._backoff > ERROR_BACKOFF_MAX, True
         while self._backoff_end is not None and self.kept:
-            own = self._worker.own_backoff(self.partition)
+            own = self._worker.own_backoff(self.partition, bool(self.grant.outcomes and self.grant.outcomes.recorded))
             self._backoff = max(0.0, self._backoff_end - time.monotonic(), own)
             if self._backoff == 0:
                 break
@@ -216,7 +228,8 @@ class Tenure:
         )
         self._worker.report(LeaseholdError("LIMIT_REACHED", detail), self.partition)
         if are_own:  # Another worker may be able to run it.
-            self._worker.failed(FailedTenure(self.partition, self.grant.token, self._failures, False, TIMEOUT))
+            grant = self.grant
+            self._worker.failed(FailedTenure(self.partition, grant.token, self._failures, False, TIMEOUT, grant.ttl))
 
     async def _step(self) -> None:
         """Runs `setup` until it has succeeded, and then one round at a time."""
@@ -264,12 +277,13 @@ class Tenure:
             self._pause = min(_IDLE_MAX, self.grant.ttl / 8)
         elif decision != "again" and self.kept:
             raise InvalidArgumentError(f'the work must return "again", "idle" or "stop"; got {decision!r:.80}')
+        self.is_idle = decision == "idle"
         if not self._has_timed_out and not self._worker.forked:
             with self._worker.gate, lock():
                 self._failures = self._own_failures = 0
                 self.grant.log_success()
                 if self.kept:  # Work that only ends when it is asked to says nothing about the worker.
-                    self._worker.succeeded(self.partition, time.monotonic() - self._prepared_at)
+                    self._worker.succeeded(self.partition, time.monotonic() - self._prepared_at, not self.is_idle)
 
     async def _prepare_cleanup(self) -> None:
         if (permits := self._worker.permits) is not None:
@@ -295,6 +309,7 @@ class Tenure:
 
     def _begin_call(self) -> None:
         self.grant.watch.replace_work(NO_CALL, self._work)
+        self._call_started_at = time.monotonic()
         self._call_began = "under the lease" if self.grant.usable() > 0 else "after the lease"
 
     async def _call(self, callback: Callback, *args: object) -> object:

@@ -97,15 +97,15 @@ class Worker:
             self._stopping = True  # The application may clear the event again.
         return self._stopping or self._transport.closed or self.forked
 
-    def own_backoff(self, partition: int) -> float:
+    def own_backoff(self, partition: int, is_recorded: bool) -> float:
         """How long the partition must not run because of this worker's own hanging calls."""
         with lock():
-            return self._hanging.backoff(partition, time.monotonic())
+            return self._hanging.backoff(partition, time.monotonic(), is_recorded)
 
-    def succeeded(self, partition: int, ran: float) -> None:
+    def succeeded(self, partition: int, ran: float, is_busy: bool) -> None:
         """A round has succeeded, `ran` seconds after the tenure's setup."""
         with lock():
-            self._health.succeeded(partition)
+            self._health.succeeded(partition, is_busy)
             self._timed_out_at = -math.inf
             if ran >= _RECOVERED:
                 self._hanging.forget(partition)
@@ -227,8 +227,8 @@ class Worker:
             self._track_hangs()
             kept = [tenure for tenure in self._tenures if tenure.kept]
             may_work = any(not tenure.failing for tenure in kept)
-            must_leave = self._health.has_failed and not may_work and len(workers) > 1
-            reason = self._health.leave(time.monotonic(), self._turn) if must_leave else None
+            failed = self._health.reason_to_leave(kept) if len(workers) > 1 else None
+            reason = self._health.leave(failed, time.monotonic(), self._turn) if failed else None
         if reason is not None:
             self._end_tenures()
             await self.group.leave(*reason)
@@ -324,7 +324,7 @@ class Worker:
                 and self._hanging.remove(tenure.partition, tenure.grant.token)
                 and tenure.last_call_returned
             ):
-                self._health.end_absence()  # The call was only slow, as behind a table lock.
+                self._health.end_absence(time.monotonic())  # The call was only slow, as behind a table lock.
 
     def _unfinished(self) -> list[Tenure]:
         with lock():

@@ -75,7 +75,8 @@ export function describeOutcome(job: Job, dateMs: DateMs): Pair[] {
     pairs.push(['expected', `every ${formatDuration(expectEveryMs)}, due ${formatTime(Date.parse(dueAt))}`])
   if (window !== null) pairs.push(['attempts', `${window.attempts} of ${window.attemptsMax}, ${window.state}`])
   if (failures > 0) pairs.push(['failures', `${failures} in a row`])
-  if (job.workersFailing) pairs.push(['workers', 'failing: they keep crashing, or nothing succeeds on one'])
+  if (job.workersFailing)
+    pairs.push(['workers', 'failing in the last 5 min: they kept crashing, or nothing succeeded on one'])
   if (lastError === null) return pairs
   const { error, message, holder, slot, at } = lastError
   const where = slot !== null && job.slotCount > 1 ? `, ${slotNoun(job)} ${slot}` : ''
