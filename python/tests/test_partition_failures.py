@@ -6,6 +6,7 @@ import math
 import threading
 import time
 import unittest
+from types import SimpleNamespace
 from unittest import mock
 
 from support import HANG, until
@@ -151,14 +152,16 @@ class Failures(PartitionCase):
 
 
 class Rules(unittest.TestCase):
+    FAILED = FailedTenure(0, token=7, failures=3, was_healthy=True, cause=TIMEOUT, call_seconds=1)
+
     def test_the_backoffs(self):
         self.assertEqual([error_backoff(count) for count in (0, 1, 3, 7, 8, 2**53)], [0, 0.25, 1, 16, 30, 30])
         self.assertEqual([hang_backoff(count) for count in range(7)], [0, 0, 0, 300, 3600, math.inf, math.inf])
 
     def absence(self, health, **facts):
         """How many seconds it lasts, with a backoff of 1 s and a turn of 2 s, and the failures that it reports."""
-        health.failed(FailedTenure(0, token=7, failures=3, was_healthy=True, cause=TIMEOUT), now=0)
-        _, times = health.leave(now=0, turn=2)
+        health.failed(self.FAILED, now=0)
+        _, times = health.leave(health.reason_to_leave([]), now=0, turn=2)
         usual = {"holds_partitions": False, "has_hanging_calls": False, "is_group_empty": False, "failed_token": 0}
         for now in range(1000):
             health.poll(now, turn=2, **{**usual, **facts})
@@ -169,7 +172,7 @@ class Rules(unittest.TestCase):
     def test_an_absence_grows_until_a_round_succeeds(self):
         health = Health()
         self.assertEqual([self.absence(health) for _ in range(5)], [(3, 0), (15, 2), (60, 3), (120, 4), (120, 5)])
-        health.succeeded(1)
+        health.succeeded(1, is_busy=True)
         self.assertEqual(self.absence(health), (3, 0))
         self.assertEqual(self.absence(Health(), has_hanging_calls=True), (60, 0))
 
@@ -177,3 +180,21 @@ class Rules(unittest.TestCase):
         health = Health()
         self.assertEqual([self.absence(health, failed_token=8) for _ in range(3)], [(3, 0)] * 3)
         self.assertEqual([self.absence(health, is_group_empty=True) for _ in range(3)], [(0, 0)] * 3)
+
+    def test_idle_rounds_keep_a_worker_in_the_group_only_until_a_second_failed_tenure(self):
+        idle = [SimpleNamespace(failing=False, is_idle=True, call_seconds=0)]
+        for is_busy, expected in ((False, self.FAILED), (True, None)):
+            health = Health()
+            health.failed(self.FAILED, now=0)
+            health.succeeded(1, is_busy)
+            self.assertIsNone(health.reason_to_leave(idle))
+            health.failed(self.FAILED, now=3)
+            self.assertEqual(health.reason_to_leave(idle), expected)
+
+    def test_a_call_that_outlasts_the_failed_one_keeps_a_worker_in_the_group(self):
+        health = Health()
+        for now in (0, 3):
+            health.failed(self.FAILED, now)
+        for seconds, expected in ((4, self.FAILED), (5, None)):
+            stream = SimpleNamespace(failing=True, is_idle=False, call_seconds=seconds)
+            self.assertEqual(health.reason_to_leave([stream]), expected)
