@@ -50,6 +50,7 @@ class Causes(unittest.TestCase):
             (ValueError("secret"), "ValueError"),
             (OperationalError(pgcode="28P01"), "OperationalError 28P01"),
             (OperationalError(code="e3q8", orig=OperationalError(sqlstate="28P01")), "OperationalError 28P01"),
+            (RuntimeError({"C": "28000", "M": "secret"}), "RuntimeError 28000"),
             (OperationalError(errno=2, sqlstate=None), "OperationalError 2"),
             (OperationalError(code="password is secret"), "OperationalError"),
             (refused, "ConnectionRefusedError ECONNREFUSED"),

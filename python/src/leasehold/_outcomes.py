@@ -68,6 +68,8 @@ def _own_code(error: BaseException) -> str | None:
     for attribute in ("sqlstate", "pgcode", "sqlite_errorname"):
         if code := _identifier(getattr(error, attribute, None)):
             return code
+    if error.args and isinstance(fields := error.args[0], dict) and (code := _identifier(fields.get("C"))):
+        return code  # pg8000 has the fields of PostgreSQL's error response.
     if isinstance(number := getattr(error, "errno", None), int):  # `OSError` accepts any text as its `errno`.
         names = _RESOLVER_CODES if isinstance(error, socket.gaierror) else errno.errorcode
         return _identifier(names.get(number, number) if isinstance(error, OSError) else number)

@@ -30,6 +30,7 @@ interface Event {
   /** The longest delay of a row that the fault itself does not block. */
   readonly delayS?: number
   readonly blocked?: string
+  readonly forMs?: number
 }
 
 const start = (outbox: Outbox, language: 'js' | 'python'): Promise<Worker> =>
@@ -72,6 +73,8 @@ const EVENTS: Readonly<Record<string, Event>> = {
     },
     error: /expired/,
     delayS: 3 * TTL_S,
+    // Its first crashes count once. It joins again ten TTLs after them.
+    forMs: 150_000,
   },
   'a row always fails': {
     async begin({ db }) {
@@ -107,7 +110,11 @@ const EVENTS: Readonly<Record<string, Event>> = {
   },
 }
 
-async function measure(t: Test, outbox: Outbox, { begin, error, delayS, blocked = 'false' }: Event): Promise<void> {
+async function measure(
+  t: Test,
+  outbox: Outbox,
+  { begin, error, delayS, blocked = 'false', forMs = FAULT_MS }: Event,
+): Promise<void> {
   const numberOf = async (sql: string): Promise<number> => Number(Object.values((await outbox.db.rows(sql))[0]!)[0])
   const now = () => numberOf('SELECT extract(epoch FROM clock_timestamp())')
   const workers = [await start(outbox, 'js'), await start(outbox, 'python')]
@@ -115,7 +122,7 @@ async function measure(t: Test, outbox: Outbox, { begin, error, delayS, blocked 
   const fromS = await now()
   const end = await begin(outbox, workers)
   let connections = 0
-  for (let ms = 0; ms < FAULT_MS; ms += 500) {
+  for (let ms = 0; ms < forMs; ms += 500) {
     await sleep(500)
     connections = Math.max(connections, await numberOf(`SELECT count(*) ${OF_WORKERS}`))
   }
