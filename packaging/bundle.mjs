@@ -13,8 +13,11 @@ const BUNDLE = { ...COMMON, bundle: true, splitting: true, format: 'esm' }
 
 /** The modules that start a process or a thread. */
 const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'leveldb/scan-worker']
-/** The watchdog may import this after an upgrade has replaced every chunk, so its file name must have no hash. */
-const DISPATCH = { in: compiled('server', 'cli/framework/dispatch.js'), out: 'cli/framework/dispatch' }
+/** The watchdog may import these after an upgrade has replaced every chunk, so their file names must have no hash. */
+const LATE_IMPORTS = ['cli/framework/dispatch', 'cli/run/release-killed'].map((out) => ({
+  in: compiled('server', `${out}.js`),
+  out,
+}))
 /** LevelDB, and the optional accelerators of `ws`. */
 const NATIVE = ['level', 'bufferutil', 'utf-8-validate']
 /** Bundled CommonJS packages still `require` Node's built-in modules. */
@@ -36,7 +39,7 @@ export async function bundleServer(outdir, moreEntryPoints = []) {
   const programs = PROGRAMS.map((path) => ({ in: compiled('server', `${path}.js`), out: `cli/${basename(path)}` }))
   const { metafile } = await build({
     ...BUNDLE,
-    entryPoints: [...programs, DISPATCH, ...moreEntryPoints],
+    entryPoints: [...programs, ...LATE_IMPORTS, ...moreEntryPoints],
     outdir,
     chunkNames: 'cli/[name]-[hash]',
     external: NATIVE,

@@ -78,7 +78,7 @@ async function onParentExit(state: WatchdogState): Promise<void> {
 /** Returns false if only a release without an outcome can succeed. */
 async function releaseWithReport(state: WatchdogState): Promise<boolean> {
   if (state.report === undefined || (await mayBlock(state.env))) return false
-  // An upgrade of the package removes this module's chunk.
+  // The package may have been removed or downgraded since.
   const module = await import('./release-killed.js').catch(() => null)
   return module?.releaseKilled(state, state.report.keepUntilMs - monotonicMs()) ?? false
 }
