@@ -3,7 +3,7 @@
  * application of that index, by any member or incarnation, must have the same entry and result, and the reference model
  * must agree. Replies must come from this log, in an order consistent with real time.
  */
-import { type ClientCommand, type HistoryEvent, OP, type Reply } from '@leasehold/protocol'
+import { type ClientCommand, GRANTED, type HistoryEvent, OK, OP, PLAIN_GRANTED, type Reply } from '@leasehold/protocol'
 import type { ApplyResult, Entry, MachineLimits } from '@leasehold/server/machine'
 import { Machine } from '@leasehold/server/machine'
 import { withoutDetail } from '../../machine/model/model.js'
@@ -113,7 +113,7 @@ export class CommittedLog {
     this.#entries.push({ entry, fingerprint, outcome, digest: null })
     this.#trace.note(this.#scheduler.nowMs, 'commit', by, entry.term, entry.index, entry.timeMs, entry.commands.length)
     this.#onCommitted(entry, by, applied)
-    if (this.#isModeled) this.#compareWithModel(entry, applied, outcome)
+    if (this.#isModeled) this.#compareWithModel(entry, applied)
     for (const event of applied.events) this.#onEvent(event)
     for (const command of applied.executed ? entry.commands : []) {
       if (!('principal' in command)) continue
@@ -130,7 +130,9 @@ export class CommittedLog {
     }
   }
 
-  #compareWithModel(entry: Entry, { replies, drawn, moreDue }: ApplyResult, outcome: string): void {
+  #compareWithModel(entry: Entry, applied: ApplyResult): void {
+    const { replies, drawn, moreDue } = applied
+    const outcome = serializeResult(withoutRecords(entry, applied))
     const expected = serializeResult({ ...this.model.applyObserved(entry, replies), drawn, moreDue })
     this.#invariants.check(
       expected === outcome,
@@ -202,6 +204,16 @@ export const fingerprintOf = (entry: Entry): string =>
     entry.batch,
     entry.commands,
   ])
+
+/** The model has no outcome records, so this checks that those of leaders change nothing else. */
+function withoutRecords({ commands }: Entry, applied: ApplyResult): ApplyResult {
+  const replies = applied.replies.map((reply, at) =>
+    'record' in commands[at]! && reply.code === OK
+      ? { code: OK, fields: PLAIN_GRANTED.encode(GRANTED.decode(reply.fields)) }
+      : reply,
+  )
+  return { ...applied, replies, events: applied.events.map(({ outcome: _, ...event }) => event) }
+}
 
 const comparableReply = ({ code, fields }: Reply): readonly unknown[] => {
   const reply = withoutDetail({ code, fields })

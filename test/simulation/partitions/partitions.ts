@@ -202,8 +202,8 @@ export async function runPartitions(cluster: TakeCluster, rng: Prng): Promise<vo
   await failOver(fleet, faults)
   await changeWorkers(fleet, rng)
   await fleet.stop()
-  // A worker that crashed without partitions may still be a member.
-  await scheduler.sleep(DEFAULT_TTL_MS)
+  // A worker that crashed without partitions may still be a member, and new workers wait for ten TTLs after that.
+  await scheduler.sleep(11 * DEFAULT_TTL_MS)
 
   await raceCounts(fleet, rng)
   const untilMs = scheduler.nowMs + FAULTY_MS
