@@ -19,7 +19,13 @@ import uuid
 from pathlib import Path
 from unittest import mock
 
-from leasehold import Client, LeaseholdError, _clock, _refunds, _runtime, _sequences, _timers, _transport
+from leasehold import Client, LeaseholdError
+from leasehold._runtime import clock as _clock
+from leasehold._runtime import core as _runtime
+from leasehold._runtime import timers as _timers
+from leasehold._transport import refunds as _refunds
+from leasehold._transport import retries
+from leasehold._transport import sequences as _sequences
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
@@ -231,12 +237,12 @@ def run_program(name, *args):
     return json.loads(result.stdout)
 
 
-async def patient_attempt(transport, sending, endpoint, number, _patience, attempt=_transport.Transport._attempt):
+async def patient_attempt(sending, endpoint, number, _patience, attempt=retries.send_attempt):
     """Waits for the response even beyond the call's timeout, which then only ends the retries."""
     deadline = sending.deadline
     try:
         sending.deadline += HANG
-        return await attempt(transport, sending, endpoint, number, 86400)
+        return await attempt(sending, endpoint, number, 86400)
     finally:
         sending.deadline = deadline
 
@@ -246,7 +252,7 @@ class Case(unittest.TestCase):
         self.name = uuid.uuid4().hex
         self._await_background_threads()
         _sequences._shared.clear()  # A stub may get the port of an earlier one.
-        self._patience = mock.patch.object(_transport.Transport, "_attempt", patient_attempt)
+        self._patience = mock.patch.object(retries, "send_attempt", patient_attempt)
         self._patience.start()
         self.addCleanup(self._patience.stop)
 
@@ -273,14 +279,14 @@ class Case(unittest.TestCase):
 
     def detect_no_stalls(self):
         """For tests in which another thread advances `time.monotonic()`. Such a jump can look like a stall."""
-        patch = mock.patch("leasehold._stalls.STALL_MIN", float("inf"))
+        patch = mock.patch("leasehold._runtime.stalls.STALL_MIN", float("inf"))
         patch.start()
         self.addCleanup(patch.stop)
 
     def connect(self, endpoints, **options):
         """A client that tries the endpoints in the given order."""
         client = Client(endpoints, **{"timeout": 30, **options})
-        client._transport._state.endpoints = list(client._transport._endpoints)
+        client._transport.state.connections.endpoints = list(client._transport.endpoints)
         self.addCleanup(client.close)
         return client
 

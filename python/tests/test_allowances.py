@@ -288,7 +288,7 @@ class ExactnessTest(AllowanceCase):
                 return await asyncio.gather(*takes, return_exceptions=True)
 
         stub = Stub(self, handle)
-        with self.assertLogs("leasehold", "WARNING"), mock.patch("leasehold._refunds._FLUSH_MAX", 60):
+        with self.assertLogs("leasehold", "WARNING"), mock.patch("leasehold._transport.refunds._FLUSH_MAX", 60):
             _, *errors = asyncio.run(main())
         self.assertEqual(([error.executed for error in errors], self.used()), (["unknown"] * 2, {"a": 6}))
 
@@ -339,7 +339,7 @@ class ExactnessTest(AllowanceCase):
                 await asyncio.wait([take])
 
         stub = self.proxy({1: b""})
-        with mock.patch("leasehold._refunds._FLUSH_MAX", 60):
+        with mock.patch("leasehold._transport.refunds._FLUSH_MAX", 60):
             asyncio.run(main())
         self.assertEqual(self.used(), {})
 

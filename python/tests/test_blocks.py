@@ -20,7 +20,9 @@ from unittest import mock
 
 from support import Case, Stub, forward, problem, shared_member, until
 
-from leasehold import AsyncClient, LeaseLostError, _timers, _watch
+from leasehold import AsyncClient, LeaseLostError
+from leasehold._leases import watch as _watch
+from leasehold._runtime import timers as _timers
 
 
 class BlockCase(Case):
@@ -182,7 +184,7 @@ if sys.argv[1] == "kill":
 import threading, leasehold
 block = leasehold.Client("{self.member.url}", timeout=60).lease("{self.name}", ttl=600, renew_for=9000)
 block.__enter__()
-thread = threading.Thread(target=leasehold._runtime.lock().acquire)
+thread = threading.Thread(target=leasehold._runtime.core.lock().acquire)
 thread.start()
 thread.join()
 """

@@ -13,7 +13,8 @@ from unittest import mock
 from support import HANG, Case, Stub, forward, problem, shared_member, until
 from test_stopping import FORMS, MOMENTS, Scene, reach
 
-from leasehold import AsyncClient, LeaseLostError, _runtime
+from leasehold import AsyncClient, LeaseLostError
+from leasehold._runtime import core as _runtime
 
 LONG = {"ttl": 600, "renew_for": 6000}
 
@@ -28,7 +29,7 @@ class DrainCase(Case):
 
     def grace(self, seconds):
         """The time that work has to stop after the deadline."""
-        patch = mock.patch("leasehold._drain.CLEANUP_TIMEOUT", seconds)
+        patch = mock.patch("leasehold._leases.drain.CLEANUP_TIMEOUT", seconds)
         patch.start()
         self.addCleanup(patch.stop)
 
@@ -239,7 +240,7 @@ class DrainTest(DrainCase):
         for index, (form, moment, seconds) in enumerate(cases):
             scene = Scene(self, f"{self.name}-{index}", moment)
             self.client = self.connect(scene.proxy.url)
-            with self.subTest(form=form, moment=moment, seconds=seconds), mock.patch("leasehold._drain.log"):
+            with self.subTest(form=form, moment=moment, seconds=seconds), mock.patch("leasehold._leases.drain.log"):
                 holder = self.threads.submit(hold, self.client, scene, form)
                 scene.reached.wait(HANG)
                 closing = self.drain(seconds)
@@ -369,8 +370,8 @@ class DeadlineTest(DrainCase):
     def test_without_threads_the_caller_drains(self):
         self.client.acquire(self.name, ttl=600)
         with (
-            mock.patch("leasehold._drain.spawn", lambda _: False),
-            mock.patch("leasehold._timers.spawn", lambda _: False),
+            mock.patch("leasehold._leases.drain.spawn", lambda _: False),
+            mock.patch("leasehold._runtime.timers.spawn", lambda _: False),
             self.assertLogs("leasehold"),
         ):
             self.client.close(drain=0)

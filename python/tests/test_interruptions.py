@@ -11,7 +11,8 @@ from unittest import mock
 
 from support import Case, Stub, forward, shared_member, until
 
-from leasehold import _http, _lanes
+from leasehold._transport import http as _http
+from leasehold._transport import lanes as _lanes
 
 
 class SoftTimeLimitExceeded(Exception):
@@ -51,12 +52,12 @@ def interrupting(point, error, points):
 class InterruptionTest(Case):
     def assert_clean(self, client, name, where):
         self.assertIsNone(client.get(name), where)
-        state = client._transport._state
+        state = client._transport.state
         self.assertEqual((state.activity.running(), state.activity.held()), ([], []), where)
         lanes = [lane for lane in vars(state.lanes).values() if isinstance(lane, _lanes.Lane)]
         self.assertEqual([lane for lane in lanes if lane.admitted or lane.queue] + [*state.lanes._by_target], [], where)
         opened = {one for one in _http._connections if one._socket.fileno() >= 0} - self.others
-        self.assertEqual(opened - {one for idle in state.idle.values() for one in idle}, set(), where)
+        self.assertEqual(opened - {one for idle in state.connections.idle.values() for one in idle}, set(), where)
 
     def setUp(self):
         super().setUp()

@@ -23,7 +23,9 @@ from support import (
     until,
 )
 
-from leasehold import _lanes, _transport, lease
+from leasehold import lease
+from leasehold._transport import attempt
+from leasehold._transport import lanes as _lanes
 
 
 class LanesTest(Case):
@@ -37,7 +39,7 @@ class LanesTest(Case):
         now, turn = [0.0], threading.Semaphore(0)
         stub = Stub(self, lambda request: turn.acquire() and problem(404, "LEASE_NOT_FOUND"))
         client, monotonic = self.small_client(stub.url, timeout=1000), time.monotonic
-        calls = client._transport._state.lanes.calls
+        calls = client._transport.state.lanes.calls
         calls.size = 1
         with mock.patch("time.monotonic", lambda: monotonic() + now[0]), ThreadPoolExecutor(5) as threads:
             reads = [threads.submit(client.get, "a") for _ in range(5)]
@@ -49,13 +51,13 @@ class LanesTest(Case):
             self.assertEqual([read.result() for read in reads], [None] * 5)
 
         client = self.small_client(Stub(self, lambda request: b"").url, timeout=0.2)
-        client._transport._state.lanes.calls.size = 0
+        client._transport.state.lanes.calls.size = 0
         self.assertEqual(self.fails("UNREACHABLE", client.acquire, "a").executed, "no")
 
     def test_waiters_beyond_the_connections_are_served_in_order_and_their_waits_end(self):
         member, order = shared_member(), []
         client = self.small_client(member.url)
-        waiting = client._transport._state.lanes.waiting
+        waiting = client._transport.state.lanes.waiting
 
         def work(number):
             with client.lease(self.name, ttl=600, wait=math.inf):
@@ -149,7 +151,7 @@ class LanesTest(Case):
         member = shared_member()
         proxy = Stub(self, lambda request: forward(member, request))
         client = self.connect(proxy.url)
-        with mock.patch.object(_transport, "WAIT_MAX", 0.01), mock.patch.object(lease, "WAIT_MAX", 0.01):
+        with mock.patch.object(attempt, "WAIT_MAX", 0.01), mock.patch.object(lease, "WAIT_MAX", 0.01):
             client.acquire(self.name, ttl=600)
             self.fails("LEASE_HELD", client.acquire, self.name, wait=1.5)
         self.assertEqual(len({re.search(rb"(Idempotency-Key|-Sequence): \S+", one)[0] for one in proxy.requests}), 2)

@@ -23,7 +23,7 @@ class LateRenewalCase(Case):
         self.addCleanup(self.answer.set)
         self.stub = Stub(self, self.handle)
         # Attempts time out after 1 s at most, but a thread waits for their replies for as long as the test takes.
-        for name, value in {"_PATIENCE_MAX": 10 * HANG, "_PATIENCE_FACTOR": 0}.items():
+        for name, value in {"late_responses.PATIENCE_MAX": 10 * HANG, "state._PATIENCE_FACTOR": 0}.items():
             patch = mock.patch(f"leasehold._transport.{name}", value)
             patch.start()
             self.addCleanup(patch.stop)

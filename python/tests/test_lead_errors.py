@@ -9,7 +9,8 @@ from unittest import mock
 
 from support import HANG, Case, shared_member, until
 
-from leasehold import AsyncClient, LeaseholdError, LeaseLostError, _lead
+from leasehold import AsyncClient, LeaseholdError, LeaseLostError
+from leasehold._leases import lead as _lead
 
 
 class LeadErrorTest(Case):

@@ -9,7 +9,8 @@ from unittest import mock
 
 from support import HANG, Case, shared_member
 
-from leasehold import AsyncClient, LeaseLostError, _config
+from leasehold import AsyncClient, LeaseLostError
+from leasehold._config import checks as _config
 
 COUNTS_CANCELLATIONS = sys.version_info >= (3, 11)
 

@@ -11,8 +11,9 @@ from unittest import mock
 
 from support import Case, Member, Stub, forward, free_port, shared_member, until
 
-from leasehold import LeaseLostError, _clock
-from leasehold._runtime import lock
+from leasehold import LeaseLostError
+from leasehold._runtime import clock as _clock
+from leasehold._runtime.core import lock
 
 
 def suspended(seconds):
@@ -33,7 +34,9 @@ class LeaseTest(Case):
     def revoke(self):
         self.member.api("DELETE", f"/v1/leases/{self.name}")
 
-    @mock.patch("leasehold._lanes.Lanes.poll_seconds", lambda *_: 30)  # Only the end of the wait names the holder.
+    @mock.patch(
+        "leasehold._transport.lanes.Lanes.poll_seconds", lambda *_: 30
+    )  # Only the end of the wait names the holder.
     def test_a_block_excludes_others_and_releases(self):
         with self.client.lease(self.name, ttl=86400, holder="a", meta="é") as lease:
             for wait in (0, 0.05):
@@ -159,7 +162,7 @@ class LeaseTest(Case):
 
         locked, forked = threading.Event(), threading.Event()
         lease = self.client.acquire(self.name, ttl=60)
-        [[inherited]] = self.client._transport._state.idle.values()
+        [[inherited]] = self.client._transport.state.connections.idle.values()
         threading.Thread(target=hold_lock).start()
         locked.wait()
         with warnings.catch_warnings():
@@ -215,7 +218,7 @@ class LeaseTest(Case):
 
         mixed = self.connect([self.member.url, other.url])
         with mixed.lease(f"{self.name}-2", ttl=60) as lease:
-            mixed._transport._state.endpoints.reverse()
+            mixed._transport.state.connections.endpoints.reverse()
             lease.renew()
 
 
@@ -239,7 +242,7 @@ class FailoverTest(Case):
             second = threads.submit(holder.acquire, self.name, wait=600, ttl=1200)
             until(lambda: leader.waiters(self.name) == 2)
             frozen.process.send_signal(signal.SIGSTOP)
-            until(lambda: waiter._transport._state.endpoints[0].url == healthy.url)
+            until(lambda: waiter._transport.state.connections.endpoints[0].url == healthy.url)
             lease.release()
             lease = first.result()
             self.assertFalse(second.done())

@@ -311,7 +311,7 @@ class OutageTest(MiddlewareCase):
 
 class RestartTest(MiddlewareCase):
     def test_a_member_that_stops_under_a_request_costs_no_backoff(self):
-        sleep = self.enter(mock.patch("leasehold._stalls.StallMeter.sleep"))
+        sleep = self.enter(mock.patch("leasehold._runtime.stalls.StallMeter.sleep"))
         stopping = problem(503, "SHUTTING_DOWN", "Connection: close\r\n", retryAfterMs=60_000)
         self.define(f"{self.name}-shared", tokens=100, perKey=False)
         self.define(f"{self.name}-keyed", tokens=100)

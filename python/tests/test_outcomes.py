@@ -19,8 +19,9 @@ from unittest import mock
 from support import HANG, Case, Member, Stub, forward, problem, shared_member, until
 from test_partitions import expire
 
-from leasehold import AsyncClient, Client, JobFailedError, JobFailure, LeaseLostError, RunResult, _lead
-from leasehold._outcomes import Cause, cause_of
+from leasehold import AsyncClient, Client, JobFailedError, JobFailure, LeaseLostError, RunResult
+from leasehold._leases import lead as _lead
+from leasehold._leases.outcomes import Cause, cause_of
 
 NEW_FIELDS = {"record", "expectEveryMs", "attempts", "atLeastMs", "window", "runs", "failures", "error", "message"}
 

@@ -12,7 +12,7 @@ from unittest import mock
 from support import HANG, until
 from test_partitions import PartitionCase, expire
 
-from leasehold._outcomes import TIMEOUT
+from leasehold._leases.outcomes import TIMEOUT
 from leasehold._partitions.backoffs import error_backoff, hang_backoff
 from leasehold._partitions.health import FailedTenure, Health
 

@@ -111,7 +111,10 @@ class Balance(PartitionCase):
         self.assertEqual((worker.owned, {one.slots for one in self.client.get(self.name).holders}), ({}, {9}))
 
     def test_a_revocation_is_found_between_short_rounds(self):
-        with mock.patch("leasehold._watch._CHECK_INTERVAL", 0.01), mock.patch("leasehold._timers._PERIOD", 0.2):
+        with (
+            mock.patch("leasehold._leases.watch._CHECK_INTERVAL", 0.01),
+            mock.patch("leasehold._runtime.timers._PERIOD", 0.2),
+        ):
             worker = self.start(count=1, ttl=6000)
             (token,) = until(lambda: list(worker.owned))
             self.member.api("DELETE", f"/v1/leases/{self.name}")

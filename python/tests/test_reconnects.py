@@ -14,8 +14,11 @@ from support import HANG, Case, Stub, certificates, problem, response, until
 from test_middleware import get, hello
 from test_middleware_options import get_asgi, hello_asgi
 
-from leasehold import AsyncClient, _http, _runtime, _timers
-from leasehold._failures import DeadlineError
+from leasehold import AsyncClient
+from leasehold._runtime import core as _runtime
+from leasehold._runtime import timers as _timers
+from leasehold._runtime.failures import DeadlineError
+from leasehold._transport import http as _http
 from leasehold.middleware import ASGIRateLimit, WSGIRateLimit
 
 TAKEN = response(200, {"taken": 1, "how": "key", "shadow": True})
@@ -72,10 +75,10 @@ class BlockingTest(Case):
 
         for target, replacement in {
             "time.monotonic": lambda: self.now,
-            "leasehold._transport.jitter.uniform": min,
-            "leasehold._http.Connection._when_ready": delayed,
-            "leasehold._http.Connection.exchange": exchange,
-            "leasehold._transport.spawn": lambda function: self.threads.append(function) or True,
+            "leasehold._transport.backoff.jitter.uniform": min,
+            "leasehold._transport.http.Connection._when_ready": delayed,
+            "leasehold._transport.http.Connection.exchange": exchange,
+            "leasehold._transport.connections.spawn": lambda function: self.threads.append(function) or True,
             "leasehold.middleware._limiter.log": mock.Mock(),
         }.items():
             patch = mock.patch(target, replacement)
@@ -87,8 +90,8 @@ class BlockingTest(Case):
         self.limit(
             [stub.url for stub in self.stubs], certificates()[0] / "ca.crt", {"when_unavailable": "deny", **options}
         )
-        self.state = self.client._transport._state
-        self.state.endpoints = list(self.client._transport._endpoints)
+        self.state = self.client._transport.state
+        self.state.connections.endpoints = list(self.client._transport.endpoints)
 
     def limit(self, urls, ca, options):
         self.client = self.connect(urls, ca=ca)
@@ -138,7 +141,7 @@ class BlockingTest(Case):
         self.round_trip = 0.2
         self.start(2)
         self.complete(self.request())
-        self.state.endpoints.reverse()  # As if the next request had begun before this one failed.
+        self.state.connections.endpoints.reverse()  # As if the next request had begun before this one failed.
         self.during_handshake.append(another)
         self.assertEqual(self.statuses(3), [503, 200, 200])
         self.assertEqual((self.stubs[1].connections, len(self.open_connections())), (0, 2))
@@ -171,7 +174,7 @@ class BlockingTest(Case):
                 self.start()
                 self.statuses(1)
                 until(lambda: serve.called)
-            [[kept]] = self.state.idle.values()
+            [[kept]] = self.state.connections.idle.values()
             self.assertTrue(kept.reusable())
             with self.stubs[0].sockets[0] as sock:
                 act(sock)
@@ -201,7 +204,7 @@ class BlockingTest(Case):
         until(lambda: _runtime.is_ready(self.open_connections()[0]._socket, False, 0))  # The stub holds no TLS lock.
         if (pid := os.fork()) == 0:
             try:
-                self.threads, self.state = [], self.client._transport._state
+                self.threads, self.state = [], self.client._transport.state
                 os._exit((self.open_connections(), self.statuses(3)) != ([], [503, 200, 200]))
             finally:
                 os._exit(2)

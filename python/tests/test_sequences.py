@@ -161,7 +161,7 @@ class SequenceTest(Case):
         client, tokens = self.connect(member.url, ca=files / "ca.crt", credential_file=path), []
         for credential in (admin, admin, other, admin, other):
             path.write_text(credential)
-            client._transport._secrets.load()
+            client._transport.secrets.load()
             tokens.append(self.lock(client))
         self.assertEqual(tokens, sorted(set(tokens)))
         self.assertGreaterEqual(client._transport.sequences.idle[-1][1], 5)

@@ -9,7 +9,7 @@ from unittest import mock
 
 from support import GRANT, Case
 
-from leasehold._failures import DeadlineError, NetworkError
+from leasehold._runtime.failures import DeadlineError, NetworkError
 
 
 class SimulatedCluster:
@@ -81,10 +81,10 @@ class SlowMembersTest(Case):
     @contextlib.contextmanager
     def simulate(self, cluster, jitter=max, timeout=5):
         with (
-            mock.patch("leasehold._clock.uptime", now := lambda: cluster.now),
+            mock.patch("leasehold._runtime.clock.uptime", now := lambda: cluster.now),
             mock.patch.multiple("time", monotonic=now, time=now, sleep=cluster.sleep),
-            mock.patch("leasehold._transport.jitter.uniform", jitter),
-            mock.patch("leasehold._http.Connection.open", cluster.open),
+            mock.patch("leasehold._transport.backoff.jitter.uniform", jitter),
+            mock.patch("leasehold._transport.http.Connection.open", cluster.open),
         ):
             client = self.connect([f"http://{name}.invalid" for name in "abc"], timeout=timeout)
             client._transport.lanes.late_readers = cluster
@@ -116,11 +116,11 @@ class SlowMembersTest(Case):
                 self.subTest(ttl=ttl, earlier=earlier, write=write, left=left, restarting=restarting),
                 self.simulate(cluster, timeout=max(5, ttl)) as client,
             ):
-                lease, state = client.acquire("a", ttl=ttl), client._transport._state
+                lease, state = client.acquire("a", ttl=ttl), client._transport.state
                 cluster.write = earlier * ttl
                 lease.renew()
                 cluster.sleep(max(0, lease.remaining - left * ttl))
-                first, second, _ = (endpoint.host for endpoint in state.endpoints)
+                first, second, _ = (endpoint.host for endpoint in state.connections.endpoints)
                 cluster.stopped, cluster.frozen = (first, second) if restarting else (None, first)
                 cluster.write = write * ttl
                 lease.renew()

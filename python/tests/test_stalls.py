@@ -8,7 +8,10 @@ from unittest import mock
 
 from support import HANG, Case, Stub, forward, secure_member, shared_member, until
 
-from leasehold import AsyncClient, LeaseholdError, LeaseLostError, _runtime, _stalls
+from leasehold import AsyncClient, LeaseholdError, LeaseLostError
+from leasehold._runtime import core as _runtime
+from leasehold._runtime import stalls as _stalls
+from leasehold._transport import retries
 
 
 class MeterTest(Case):
@@ -71,7 +74,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
         member, files, admin = secure_member()
         client = self.connect_async(member.url, ca=files / "ca.crt", credential=admin, timeout=2)
         transport = client._transport
-        transport._secrets.load()
+        transport.secrets.load()
 
         async def ready_after_a_step(sock, write, _timeout):
             _runtime.is_ready(sock, write, HANG)
@@ -79,11 +82,11 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
         transport.runtime.ready = ready_after_a_step
         transport.lanes.renewers.submit = lambda _: False  # No thread helps.
-        transport._secrets._fresh_until = float("inf")
-        with mock.patch.object(transport, "_attempt", wraps=transport._attempt) as attempts:
+        transport.secrets._fresh_until = float("inf")
+        with mock.patch.object(retries, "send_attempt", wraps=retries.send_attempt) as attempts:
             lease = await client.acquire(self.name, ttl=86400)
             for call in (lease.renew, lease.release):
-                transport._state.idle[transport._endpoints[0]].pop().close()
+                transport.state.connections.idle[transport.endpoints[0]].pop().close()
                 await call()
         self.assertEqual([call.args[2] for call in attempts.call_args_list], [1, 1, 1])
         self.assertLess(transport.write_patience, 2)

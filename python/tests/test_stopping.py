@@ -76,7 +76,7 @@ async def reach(event):
         await asyncio.sleep(0.001)
 
 
-@mock.patch("leasehold._transport.CLEANUP_TIMEOUT", HANG)
+@mock.patch("leasehold._transport.transport.CLEANUP_TIMEOUT", HANG)
 class AsyncioStoppingTest(Case):
     def play(self, form, moment, stops):
         scene = Scene(self, f"{self.name}-{next(self.numbers)}", moment)
@@ -179,7 +179,7 @@ class AsyncioStoppingTest(Case):
                 self.assertTrue(task.cancelled())
                 asyncio.get_running_loop().call_later(0.01, scene.resume.set)
 
-        with mock.patch("leasehold._transport.CLEANUP_TIMEOUT", 0.01):
+        with mock.patch("leasehold._transport.transport.CLEANUP_TIMEOUT", 0.01):
             asyncio.run(main())
         scene.check(self)
 

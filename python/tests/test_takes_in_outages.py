@@ -9,7 +9,8 @@ from unittest import mock
 from support import HANG, Case, Stub, problem, response, until
 from test_waiting_takes import queued
 
-from leasehold import AsyncClient, LeaseholdError, _take_request
+from leasehold import AsyncClient, LeaseholdError
+from leasehold._quotas import take_request as _take_request
 
 TIMEOUT = 5
 OUTAGE = 30  # The number of failed attempts, each of which takes a second.
@@ -28,7 +29,7 @@ class OutageTest(Case):
         self.now, self.script, self.setting = 1000.0, [], "allow"
         for patch in (
             mock.patch("time.monotonic", lambda: self.now),
-            mock.patch("leasehold._stalls.StallMeter.sleep"),
+            mock.patch("leasehold._runtime.stalls.StallMeter.sleep"),
         ):
             patch.start()
             self.addCleanup(patch.stop)
@@ -85,7 +86,7 @@ class OutageTest(Case):
         self.quota.take()
         for script in ([problem(503, "OVERLOADED")] * OUTAGE, [None, None, WAITING] * OUTAGE):
             self.script = list(script)
-            with mock.patch("leasehold._transport.log"):
+            with mock.patch("leasehold._transport.retries.log"):
                 self.assertEqual(self.quota.take(fail_open=True).charged, 1)
 
     def test_fail_open_admits_any_take(self):

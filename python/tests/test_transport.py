@@ -14,7 +14,9 @@ from unittest import mock
 
 from support import GRANT, HANG, Case, Stub, free_port, problem, response, secure_member, shared_member, until
 
-from leasehold import Client, LeaseholdError, _http, _runtime
+from leasehold import Client, LeaseholdError
+from leasehold._runtime import core as _runtime
+from leasehold._transport import http as _http
 
 TAKEN = response(200, {"taken": 1})
 
@@ -48,7 +50,7 @@ class TransportTest(Case):
         client = self.connect(stub.url, timeout=HANG)
         lease = client.acquire("a", ttl=600)
         self.let_attempts_time_out()
-        client._transport._state.write_patience = 0
+        client._transport.state.write_patience.seconds = 0
         lease.renew()
         self.assertTrue(second_attempt.is_set())
         stub.requests.clear()
@@ -58,7 +60,7 @@ class TransportTest(Case):
     def test_a_member_that_is_down_does_not_hide_the_response_of_another(self):
         stub = Stub(self, lambda request: problem(503, "NO_QUORUM", detail="etcd is unavailable"))
         client = self.connect([stub.url, down := f"http://127.0.0.1:{free_port()}"], timeout=HANG)
-        client._transport._pay_for_retry = lambda *_: math.inf  # Each member is tried once.
+        client._transport.state.budget.pay = lambda *_: (math.inf, None)  # Each member is tried once.
         message = str(self.fails("UNREACHABLE", client.quota("q").try_take))
         self.assertRegex(message, f"^UNREACHABLE: {down}: .*; {stub.url} last .* NO_QUORUM: etcd is unavailable$")
 
@@ -106,7 +108,7 @@ class TransportTest(Case):
     def test_a_call_that_starts_with_an_empty_budget_fails_at_once(self):
         stub = Stub(self, lambda request: problem(503, "NO_QUORUM"))
         client = self.connect(stub.url, timeout=600)
-        client._transport._state.budget = 0.0
+        client._transport.state.budget.tokens = 0.0
         with mock.patch("time.sleep"), mock.patch("time.monotonic", return_value=time.monotonic()):
             self.fails("NO_QUORUM", client.quota(self.name).try_take)
         self.assertEqual(len(stub.requests), 2)

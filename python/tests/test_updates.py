@@ -100,7 +100,7 @@ class UpdateTest(AllowanceCase):
     def test_conflicts_are_retried_a_bounded_number_of_times(self):
         for if_version, count in ((None, 16), (self.read()["version"], 1)):
             client = self.before_writes(lambda: problem(412, "VERSION_CHANGED"))
-            with mock.patch("leasehold._conditional_update._BACKOFF_MAX", 0):
+            with mock.patch("leasehold._quotas.conditional_update._BACKOFF_MAX", 0):
                 self.fails("VERSION_CHANGED", client.update_quota, self.name, shadow=True, if_version=if_version)
             self.assertEqual(len(self.writes), count)
 

@@ -242,7 +242,7 @@ class ReportTest(UsageCase):
 
 
 class OlderMemberTest(UsageCase):
-    @mock.patch("leasehold._take_request.UPGRADE_CHECK_INTERVAL", 3600)
+    @mock.patch("leasehold._quotas.take_request.UPGRADE_CHECK_INTERVAL", 3600)
     def test_a_rejected_estimate_is_omitted_by_every_client_for_a_while(self):
         stub = self.balancer("old")
         for wait in (HANG, 0, 0):

@@ -8,8 +8,10 @@ from unittest import mock
 
 from support import GRANT, ROOT, Case
 
-from leasehold import LeaseholdError, _clock, _transport
-from leasehold._failures import DeadlineError, NetworkError
+from leasehold import LeaseholdError
+from leasehold._runtime import clock as _clock
+from leasehold._runtime.failures import DeadlineError, NetworkError
+from leasehold._transport import backoff
 
 VALIDITY, RETRIES = (
     json.loads((ROOT / f"protocol/vectors/{name}.json").read_text()) for name in ("validity", "retries")
@@ -21,11 +23,11 @@ class SimulatedTest(Case):
     def setUp(self):
         self.now, self.wall_step, self.exchanges, self.sent = 0.0, 0.0, [], []
         for target, replacement in {
-            "leasehold._clock.uptime": lambda: self.now,
+            "leasehold._runtime.clock.uptime": lambda: self.now,
             "time.monotonic": lambda: self.now,
             "time.time": lambda: self.now + self.wall_step,
             "time.sleep": self.sleep,
-            "leasehold._http.Connection.open": self.open,
+            "leasehold._transport.http.Connection.open": self.open,
         }.items():
             patch = mock.patch(target, replacement)
             patch.start()
@@ -59,7 +61,7 @@ class SimulatedTest(Case):
         for case in VALIDITY["margins"]:
             self.assertEqual(_clock.validity_ms(case["remainingMs"], case["drift"]), case["validityMs"])
         for case in RETRIES["backoff"]:
-            bounds = [round(1000 * _transport.backoff_max(case["attempt"], renewal)) for renewal in (False, True)]
+            bounds = [round(1000 * backoff.backoff_max(case["attempt"], renewal)) for renewal in (False, True)]
             self.assertEqual(bounds, [case["maxMs"], case["renewalMaxMs"]])
 
     def test_scenarios(self):
@@ -105,7 +107,7 @@ class SimulatedTest(Case):
             return mock.Mock(exchange=self.exchange, reusable=lambda: False)
 
         client, allowed = self.connect([f"http://{name}.invalid" for name in "abcde"], timeout=5), []
-        with mock.patch("leasehold._http.Connection.open", slow_open):
+        with mock.patch("leasehold._transport.http.Connection.open", slow_open):
             for seconds in (1.5, 1.5, 0.001, 0.001):
                 handshake = seconds
                 self.grant("acquire")

@@ -12,7 +12,8 @@ from unittest import mock
 
 from support import Case, Stub, forward, problem, response, shared_member, until
 
-from leasehold import AsyncClient, QuotaExceededError, _take_queue
+from leasehold import AsyncClient, QuotaExceededError
+from leasehold._quotas import take_queue as _take_queue
 
 TAKEN = response(200, {"taken": 1, "how": "key", "remaining": 0, "limit": 1})
 

@@ -4,7 +4,7 @@ import json
 import sys
 
 from leasehold import InvalidArgumentError
-from leasehold._config import check_seconds
+from leasehold._config.checks import check_seconds
 
 
 def milliseconds(text):

@@ -2,7 +2,7 @@
 
 from ._partitions.options import PartitionDecision
 from ._partitions.shares import partition_of
-from ._takes import Admission
+from ._quotas.takes import Admission
 from .block import AsyncLeaseBlock, LeaseBlock
 from .client import AsyncClient, Client
 from .errors import (

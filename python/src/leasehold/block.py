@@ -12,9 +12,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iter
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
 from typing import Any, TypeVar, cast
 
-from ._runtime import run
-from ._transport import Transport
-from ._watch import Work
+from ._leases.watch import Work
+from ._runtime.core import run
+from ._transport.transport import Transport
 from .lease import Acquisition, AsyncLease, BlockOptions, Lease
 
 F = TypeVar("F", bound=Callable[..., Any])

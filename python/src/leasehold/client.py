@@ -9,19 +9,20 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
-from ._callbacks import Callback, WrongKindError
-from ._clock import DRIFT_MIN, Clock
-from ._config import Duration, FilePath, Secrets, Settings, check_name, check_seconds
-from ._drain import close
-from ._environment import resolve
-from ._event_loop import AsyncioRuntime
-from ._lead import Leader, LeadErrorCallback
-from ._outcomes import Recording
+from ._config.checks import Duration, check_name, check_seconds
+from ._config.environment import resolve
+from ._config.secrets import FilePath, Secrets, Settings
+from ._leases.drain import close
+from ._leases.lead import Leader, LeadErrorCallback
+from ._leases.outcomes import Recording
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
 from ._partitions.worker import partitions
-from ._runtime import Runtime, run
-from ._takes import Admission
-from ._transport import Transport
+from ._quotas.takes import Admission
+from ._runtime.callbacks import Callback, WrongKindError
+from ._runtime.clock import DRIFT_MIN, Clock
+from ._runtime.core import Runtime, run
+from ._runtime.event_loop import AsyncioRuntime
+from ._transport.transport import Transport
 from .block import AsyncLeaseBlock, LeaseBlock
 from .errors import InvalidArgumentError
 from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Lease, LeaseOptions

@@ -19,20 +19,21 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Literal, NoReturn, TypedDict
 
-from ._activity import Operation
-from ._clock import DRIFT_MIN, validity_ms
-from ._config import Duration, check_name, check_seconds, log, path_of
-from ._outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
-from ._runtime import call_on_loop, lock, run
-from ._sequences import RequestId
-from ._stalls import SupersededError
-from ._term import Start, Term, current_term
-from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Abort, Call, Reply, Transport, jitter
-from ._watch import Backup, Watch, Work, check_renew_for
+from ._config.checks import Duration, check_name, check_seconds, log, path_of
+from ._leases.outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
+from ._leases.term import LossCallback, Start, Term, current_term
+from ._leases.watch import Backup, Watch, Work, check_renew_for
+from ._runtime.clock import DRIFT_MIN, validity_ms
+from ._runtime.core import call_on_loop, lock, run
+from ._runtime.stalls import SupersededError
+from ._transport.activity import Operation
+from ._transport.backoff import jitter
+from ._transport.call import WAIT_MAX, Abort, Call, Reply
+from ._transport.sequences import RequestId
+from ._transport.transport import CLEANUP_TIMEOUT, Transport
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
-LossCallback = Callable[[LeaseLostError], object]
 _GRANT = ("token", "ttlMs", "remainingMs")
 
 
@@ -156,6 +157,9 @@ class Grant:
     def loss(self) -> LeaseLostError:
         reason = self._reason or "closed"  # Without a reason, it is only recalled.
         return LeaseLostError(self.name, self.token, reason, self.watch.hint(reason))
+
+    def signal_loss(self) -> None:
+        self.watch.update()
 
     def extend(self, reply: Reply) -> bool:
         """Applies a grant, and returns whether any validity is left. Of concurrent replies, the latest expiry wins."""

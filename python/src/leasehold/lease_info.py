@@ -6,8 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from ._config import path_of
-from ._transport import Call, Transport
+from ._config.checks import path_of
+from ._transport.call import Call
+from ._transport.transport import Transport
 
 
 @dataclass(frozen=True)

@@ -8,9 +8,10 @@ from __future__ import annotations
 import math
 import time
 
-from ._config import Duration, check_seconds, log, path_of
-from ._runtime import lock, run
-from ._transport import Call, Transport
+from ._config.checks import Duration, check_seconds, log, path_of
+from ._runtime.core import lock, run
+from ._transport.call import Call
+from ._transport.transport import Transport
 from .errors import InvalidArgumentError, LeaseholdError
 from .shards import PoolMap, Shard
 

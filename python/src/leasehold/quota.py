@@ -11,12 +11,13 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, NoReturn, TypedDict
 from urllib.parse import quote, urlencode
 
-from ._config import Duration, check_name, check_seconds, path_of
-from ._runtime import run
-from ._take_queue import InOutage, WaitingTake
-from ._take_request import TakeRequest, send_settle, settle_later
-from ._takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
-from ._transport import OUTAGE, Call, Transport
+from ._config.checks import Duration, check_name, check_seconds, path_of
+from ._quotas.take_queue import InOutage, WaitingTake
+from ._quotas.take_request import TakeRequest, send_settle, settle_later
+from ._quotas.takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
+from ._runtime.core import run
+from ._transport.call import OUTAGE, Call
+from ._transport.transport import Transport
 from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
 from .limits import (
     Assignment,

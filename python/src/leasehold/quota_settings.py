@@ -9,9 +9,10 @@ from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any, Literal, TypedDict, get_args
 
-from ._config import log, path_of
-from ._takes import Key, check_key
-from ._transport import Call, Transport
+from ._config.checks import log, path_of
+from ._quotas.takes import Key, check_key
+from ._transport.call import Call
+from ._transport.transport import Transport
 from .errors import InvalidArgumentError, LeaseholdError
 from .limits import Period
 

@@ -13,14 +13,15 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from ._activity import Operation
-from ._callbacks import WrongKindError
-from ._config import Duration, check_integer, check_name, check_seconds, log
-from ._failures import is_from_signal_handler
-from ._outcomes import Recording
-from ._runtime import lock
-from ._transport import Transport, jitter
-from ._watch import Work, check_renew_for
+from ._config.checks import Duration, check_integer, check_name, check_seconds, log
+from ._leases.outcomes import Recording
+from ._leases.watch import Work, check_renew_for
+from ._runtime.callbacks import WrongKindError
+from ._runtime.core import lock
+from ._runtime.failures import is_from_signal_handler
+from ._transport.activity import Operation
+from ._transport.backoff import jitter
+from ._transport.transport import Transport
 from .errors import JobFailedError, JobFailure, LeaseHeldError, LeaseholdError, closed_error, is_transient
 from .lease import Acquisition, Grant, JobHeldError, LeaseOptions
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict, get_args
 
-from ._conditional_update import Spec, conditional_update
-from ._config import Duration, check_name, check_seconds
-from ._takes import Key, check_key
-from ._transport import Transport
+from ._config.checks import Duration, check_name, check_seconds
+from ._quotas.conditional_update import Spec, conditional_update
+from ._quotas.takes import Key, check_key
+from ._transport.transport import Transport
 from .errors import InvalidArgumentError
 from .limits import Period
 from .quota_settings import (

@@ -19,7 +19,9 @@ import signal  # noqa: E402
 import threading  # noqa: E402
 import time  # noqa: E402
 
-from leasehold import AsyncClient, Client, _clock, _runtime  # noqa: E402
+from leasehold import AsyncClient, Client  # noqa: E402
+from leasehold._runtime import clock as _clock  # noqa: E402
+from leasehold._runtime import core as _runtime  # noqa: E402
 
 LEASE = {"ttl": "10m", "renew_for": "1h"}
 uptime = _clock.uptime

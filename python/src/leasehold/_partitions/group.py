@@ -15,13 +15,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from .._config import log, path_of
-from .._lanes import Lane
-from .._outcomes import Cause, Recording
-from .._runtime import lock, run
-from .._timers import Workers
-from .._transport import CLEANUP_TIMEOUT, Call, Transport
-from .._watch import Work
+from .._config.checks import log, path_of
+from .._leases.outcomes import Cause, Recording
+from .._leases.watch import Work
+from .._runtime.core import lock, run
+from .._runtime.timers import Workers
+from .._transport.call import Call
+from .._transport.lanes import Lane
+from .._transport.transport import CLEANUP_TIMEOUT, Transport
 from ..errors import LeaseHeldError, LeaseholdError
 from ..lease import Acquisition, Grant, LeaseOptions
 from ..lease_info import LeaseHolder, get

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from .._outcomes import Cause, Recorded
+from .._leases.outcomes import Cause, Recorded
 from .backoffs import error_backoff
 
 _ABSENCE = (0.0, 15.0, 60.0, 120.0)  # By the number of earlier absences that counted against the worker.

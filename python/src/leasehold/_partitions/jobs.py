@@ -9,8 +9,8 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 
-from .._callbacks import Event
-from .._runtime import call_on_loop, run
+from .._runtime.callbacks import Event
+from .._runtime.core import call_on_loop, run
 from ..lease import AsyncLease, Grant, Lease
 
 Job = Callable[[], Awaitable[None]]

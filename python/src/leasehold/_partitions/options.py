@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Literal
 
-from .._callbacks import Callback, Event, check_stop
-from .._config import Duration, check_integer, check_name, check_seconds
-from .._watch import check_renew_for
+from .._config.checks import Duration, check_integer, check_name, check_seconds
+from .._leases.watch import check_renew_for
+from .._runtime.callbacks import Callback, Event, check_stop
 from ..errors import InvalidArgumentError
 from .shares import GROUP_SIZE_MAX, WORKERS_SUFFIX, check_count
 

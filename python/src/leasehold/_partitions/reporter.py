@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 
-from .._config import log
+from .._config.checks import log
 from ..errors import LeaseholdError
 from .jobs import Jobs
 from .options import Options

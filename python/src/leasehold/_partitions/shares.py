@@ -8,7 +8,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from .._config import check_integer
+from .._config.checks import check_integer
 from ..errors import InvalidArgumentError
 from ..lease_info import LeaseHolder
 

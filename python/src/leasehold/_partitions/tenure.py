@@ -9,27 +9,28 @@ only under a valid lease. A timer renews it between the calls, but during one on
 
 from __future__ import annotations
 
+import _thread
 import asyncio
 import contextlib
 import math
 import time
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Protocol
 
-from .._callbacks import Callback, WrongKindError
-from .._outcomes import TIMEOUT, Cause, Recorded, cause_of
-from .._runtime import lock
-from .._stalls import SupersededError
-from .._transport import jitter
-from .._watch import Work
+from .._leases.outcomes import TIMEOUT, Cause, Recorded, cause_of
+from .._leases.watch import Work
+from .._runtime.callbacks import Callback, WrongKindError
+from .._runtime.core import lock
+from .._runtime.stalls import SupersededError
+from .._transport.backoff import jitter
+from .._transport.lanes import Lane
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Grant
 from .backoffs import ERROR_BACKOFF_MAX
-from .group import NO_CALL
+from .group import NO_CALL, Group
 from .health import FailedTenure
-
-if TYPE_CHECKING:
-    from .worker import Worker
+from .jobs import Jobs
+from .options import Options
 
 _IDLE_MAX = 1.0
 _FAILURES_MAX = 3
@@ -38,8 +39,39 @@ _RETRY_BASE, _RETRY_MAX = 0.5, 2.0
 _POLL = 1.0  # How often a tenure that waits for hanging calls checks on them.
 
 
+class Owner(Protocol):
+    """The worker, as its tenures see it."""
+
+    options: Options
+    jobs: Jobs
+    group: Group
+    gate: _thread.RLock
+    permits: Lane | None
+
+    @property
+    def forked(self) -> bool: ...
+
+    def is_stopping(self) -> bool: ...
+
+    def own_backoff(self, partition: int, is_recorded: bool) -> float: ...
+
+    def succeeded(self, partition: int, ran: float, is_busy: bool) -> None: ...
+
+    def failed(self, tenure: FailedTenure) -> None: ...
+
+    def lost(self, tenure: Tenure, loss: LeaseLostError) -> None: ...
+
+    def release_permits_of_hangs(self) -> None: ...
+
+    def report(self, error: Exception, partition: int | None) -> None: ...
+
+    def stop(self) -> None: ...
+
+    def fail(self, error: BaseException) -> None: ...
+
+
 class Tenure:
-    def __init__(self, worker: Worker, grant: Grant, inherited: Recorded) -> None:
+    def __init__(self, worker: Owner, grant: Grant, inherited: Recorded) -> None:
         """`inherited` is the result of the partition's earlier tenures."""
         self._worker, self._options, self._jobs = worker, worker.options, worker.jobs
         self.grant, self.partition = grant, grant.slot

@@ -13,12 +13,13 @@ import os
 import time
 from functools import partial
 
-from .._activity import Operation
-from .._lanes import Lane
-from .._outcomes import TIMEOUT, Recorded
-from .._runtime import lock
-from .._stalls import SupersededError
-from .._transport import CLEANUP_TIMEOUT, Transport, jitter
+from .._leases.outcomes import TIMEOUT, Recorded
+from .._runtime.core import lock
+from .._runtime.stalls import SupersededError
+from .._transport.activity import Operation
+from .._transport.backoff import jitter
+from .._transport.lanes import Lane
+from .._transport.transport import CLEANUP_TIMEOUT, Transport
 from ..errors import LeaseholdError, LeaseLostError, is_transient
 from ..lease import Grant
 from .group import BATCH_MAX, Group, standby_error

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from typing import TYPE_CHECKING, Any
 
-from .._takes import Take
+from .._quotas.takes import Take
 from ..errors import InvalidArgumentError
 from ..quota import AsyncQuota
 from ._limiter import Headers, Limiter, Passed, Rejected

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 
-from .._runtime import lock
+from .._runtime.core import lock
 
 _FAILURES_TO_OPEN = 2
 _PAUSE_MIN, _PAUSE_MAX = 0.25, 2.0

@@ -15,11 +15,12 @@ from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from .._config import check_seconds, log
-from .._failures import is_from_signal_handler
-from .._take_request import refund
-from .._takes import Admission, Take
-from .._transport import OUTAGE, REDIALS_MAX, Call
+from .._config.checks import check_seconds, log
+from .._quotas.take_request import refund
+from .._quotas.takes import Admission, Take
+from .._runtime.failures import is_from_signal_handler
+from .._transport.call import OUTAGE, Call
+from .._transport.retries import REDIALS_MAX
 from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota

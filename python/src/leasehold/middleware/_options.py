@@ -7,8 +7,8 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, TypedDict
 
-from .._config import Duration, check_seconds
-from .._takes import TOKENS_MAX, check_integer
+from .._config.checks import Duration, check_seconds
+from .._quotas.takes import TOKENS_MAX, check_integer
 from ..errors import InvalidArgumentError
 from ._request import Request, RequestKey
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from .._transport import OUTAGE
+from .._transport.call import OUTAGE
 from ._options import RateLimitOptions
 
 Policy = Literal["unknown", "deny", "allow", "allow_in_outage"]

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any
 
-from .._takes import Key, check_integer, is_valid_key, key_text
+from .._quotas.takes import Key, check_integer, is_valid_key, key_text
 from ..errors import InvalidArgumentError
 
 RequestKey = Key | tuple[Key | None, ...] | list[Key | None] | None

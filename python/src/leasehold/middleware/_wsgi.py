@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from .._runtime import run
-from .._takes import Take
+from .._quotas.takes import Take
+from .._runtime.core import run
 from ..errors import InvalidArgumentError
 from ..quota import Quota
 from ._limiter import Headers, Limiter, Rejected

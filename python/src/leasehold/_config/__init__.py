@@ -1,0 +1,1 @@
+"""A client's arguments and settings."""

@@ -1,0 +1,70 @@
+"""Checks of names, numbers and durations, and the package's logger."""
+
+from __future__ import annotations
+
+import functools
+import logging
+import math
+import re
+from datetime import timedelta
+
+from ..errors import InvalidArgumentError
+
+Duration = float | timedelta | str
+"""Seconds, a `timedelta`, or a string such as "250ms", "10s", "1.5m", "2h" or "7d"."""
+log = logging.getLogger("leasehold")
+
+_NAME = re.compile(r"[A-Za-z0-9._:@/-]{1,255}")
+_DURATION = re.compile(r"([0-9]{1,9})(?:\.([0-9]{1,6}))?(ms|s|m|h|d)")
+_UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+
+
+def check_name(value: str, what: str = "name") -> str:
+    if not isinstance(value, str) or not _NAME.fullmatch(value) or {"", ".", ".."} & set(value.split("/")):
+        raise InvalidArgumentError(
+            f"{what} must be 1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, "
+            f"with no empty, . or .. segment; got {value!r:.80}"
+        )
+    return value
+
+
+def check_integer(value: int, what: str, low: int, high: int) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
+        raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
+    return value
+
+
+def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = math.inf) -> float:
+    """Returns a duration in seconds."""
+    if isinstance(value, str):
+        seconds = _parse_duration(value)
+    else:
+        seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not low <= seconds <= high:
+        bounds = f"from {low:g} up" if high == math.inf else f"from {low:g} to {high:.10g}"
+        hint = ""
+        if isinstance(value, int | float) and max(high, 1000) <= value <= high * 1000:
+            hint = f'. If you meant milliseconds, write "{value / 1000:.10g}s"'
+        elif isinstance(value, str) and re.fullmatch(r"[0-9.]{1,16}", value):
+            hint = f'. A string needs a unit, as in "{value}s"'
+        raise InvalidArgumentError(
+            f"{what} must be a number of seconds {bounds}, or such a timedelta or string "
+            f'("250ms", "10s", "1.5m", "2h", "7d"); got {value!r:.80}{hint}'
+        )
+    return seconds
+
+
+@functools.lru_cache(maxsize=256)  # `ensure()` may get the same string before every step.
+def _parse_duration(text: str) -> float | None:
+    """Seconds, rounded up to a millisecond, or None. The grammar is that of `durationMs` in the Node.js client."""
+    if (match := _DURATION.fullmatch(text)) is None:
+        return None
+    whole, fraction, unit = match.groups("")
+    ms: int = -(-int(whole + fraction) * _UNIT_MS[unit] // 10 ** len(fraction))
+    return ms / 1000 if ms < 2**53 else None
+
+
+def path_of(collection: str, name: str) -> str:
+    # A valid name has no other character that needs escaping.
+    segment = check_name(name).replace("/", "%2F").replace(":", "%3A").replace("@", "%40")
+    return f"/v1/{collection}/{segment}"

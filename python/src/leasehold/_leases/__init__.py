@@ -1,0 +1,1 @@
+"""What runs beside a lease: renewals, leading, outcomes and the drain."""

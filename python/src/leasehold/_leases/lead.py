@@ -1,0 +1,205 @@
+"""`lead()`: campaigns for a lease, calls the work in rounds while it leads, and campaigns again after a loss."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from .._config.checks import Duration, check_seconds, log
+from .._runtime.callbacks import Callback, Event, WrongKindError, check_stop
+from .._runtime.core import lock
+from .._runtime.failures import is_from_signal_handler
+from .._runtime.timers import timers
+from .._transport.activity import Operation
+from .._transport.backoff import jitter
+from .._transport.call import Abort
+from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
+from ..lease import Acquisition, Decision, Grant
+from .term import Term
+from .watch import Work
+
+Round = Callable[[], Awaitable[Decision]]
+LeadErrorCallback = Callable[[Exception], object]
+
+_TICK = 0.05  # `stop` is polled: `Event.wait` takes a lock, on which a signal handler's `set` would deadlock.
+_BACKOFF_BASE, _BACKOFF_MAX = 0.5, 30.0
+
+
+class Leader:
+    def __init__(
+        self,
+        acquisition: Acquisition,
+        work: Callable[[Grant], Round],
+        *,
+        is_async: bool,
+        ensure: Duration | None,
+        stop: Event | None,
+        on_error: LeadErrorCallback | None,
+    ) -> None:
+        """`work` is called once for each grant, so that all of its rounds get the same lease object."""
+        self._acquisition, self._work, self._stop = acquisition, work, check_stop(stop, is_async)
+        self._transport, self._name = acquisition.transport, acquisition.request.name
+        self._activity = self._transport.activity
+        ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
+        self._needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
+        self._on_error = None if on_error is None else Callback("on_error", on_error, ["error"], is_async, True)
+        self._failures = 0  # Terms that an exception has ended since a round last returned.
+
+    async def run(self) -> None:
+        await self._activity.run_loop(Operation("lead", self._name), self._run)
+
+    @property
+    def _stopping(self) -> bool:
+        return self._activity.draining or (self._stop is not None and self._stop.is_set())
+
+    def _is_caused_by_drain(self, error: BaseException) -> bool:
+        if not (self._activity.closing and isinstance(error, LeaseholdError)):
+            return False
+        return error.code == "CLOSED" or (isinstance(error, LeaseLostError) and error.reason == "closed")
+
+    def _ends_loop(self, error: Exception) -> bool:
+        """Whether it is no failure of the work, or one that no further campaign can overcome."""
+        if isinstance(error, LeaseLostError) and error.reason == "forked":  # The child must not become a candidate.
+            return True
+        is_closed = isinstance(error, LeaseholdError) and error.code == "CLOSED" and self._transport.closed
+        return (
+            is_closed
+            or self._is_caused_by_drain(error)
+            or isinstance(error, WrongKindError)
+            or is_from_signal_handler(error)
+        )
+
+    async def _run(self) -> None:
+        try:
+            while not self._stopping:
+                grant = await self._campaign()
+                pause = jitter.uniform(0.5, 1.0) if grant is None else await self._lead(grant)
+                if pause is None:
+                    return
+                campaign_at = time.monotonic() + pause
+                while not (self._stopping or self._transport.closed) and time.monotonic() < campaign_at:
+                    await self._transport.runtime.sleep(_TICK)
+        except BaseException as error:
+            await self._acquisition.abandon()
+            if not self._is_caused_by_drain(error):
+                raise
+
+    async def _campaign(self) -> Grant | None:
+        abort, waiting = Abort(), True
+
+        def poll_stop() -> None:
+            with lock():
+                if self._stopping:
+                    abort.request()
+                if waiting:
+                    timers().schedule(poll_stop, _TICK)
+
+        try:
+            if self._stop is not None:
+                poll_stop()
+            return await self._acquisition.campaign(abort)
+        except LeaseholdError as error:
+            if error.code == "LEASE_HELD" or (self._stopping and error.code == "CLOSED"):
+                return None
+            if not error.retryable and error.code != "LEASE_LOST":
+                raise
+            failure = error
+        finally:
+            with lock():
+                waiting = False
+                timers().cancel(poll_stop)
+        if self._on_error is None:
+            log.warning("campaigning for %s: %s", self._name, failure)
+        else:
+            await self._on_error(failure)
+        return None
+
+    async def _lead(self, grant: Grant) -> float | None:
+        """Runs one term, and releases the lease. Returns the pause before the next campaign, or None after "stop"."""
+        grant.watch.start_work(leading := Work(paused=True))
+        term = grant.term = Term(grant)
+        stopped, pause = False, jitter.uniform(0.5, 1.0)
+        try:
+            stopped = await term.run(partial(self._run_rounds, grant, term, leading, self._work(grant)))
+            if term.canceled_by is not None and self._on_error is None:
+                log.warning("leading %s: on_lost canceled the work: %s", self._name, term.canceled_by)
+            await grant.finish(report_loss=stopped)
+        except Exception as error:
+            if self._ends_loop(error):
+                raise
+            if self._on_error is None:
+                # In a background task, nobody may ever see the exception.
+                log.warning("lead() of %s ends with %r; pass on_error to campaign again instead", self._name, error)
+                raise
+            await self._acquisition.abandon()  # First, so that a slow callback does not delay the next leader.
+            await self._on_error(error)
+            if not _is_loss(error, grant):
+                pause = jitter.uniform(0, min(_BACKOFF_MAX, _BACKOFF_BASE * 2 ** min(self._failures, 16)))
+                self._failures += 1
+        else:
+            if term.canceled_by and self._on_error and not self._is_caused_by_drain(term.canceled_by):
+                await self._on_error(term.canceled_by)
+        return None if stopped else pause
+
+    async def _run_rounds(self, grant: Grant, term: Term, leading: Work, work: Round) -> bool:
+        """Returns True if the work stopped, and False at shutdown, or if the lease was lost or could not be renewed."""
+        while not self._stopping:
+            try:
+                term.begin_round()
+                await grant.ensure(self._needed)
+                if self._stopping:
+                    break
+                self._transport.check_open()
+                decision = await self._run_round(grant, leading, work)
+            except LeaseholdError as error:
+                if self._on_error is not None or not _is_loss(error, grant) or self._is_caused_by_drain(error):
+                    raise
+                log.warning("leading %s: %s", self._name, error)
+                return False
+            if decision == "stop":
+                return True
+            self._failures = 0
+            await self._transport.runtime.sleep(0)
+        return False
+
+    async def _run_round(self, grant: Grant, leading: Work, work: Round) -> Decision:
+        """Logs the round's outcome. Raises the loss signal if the round outlasted `renew_for` and did not stop."""
+        watch, renew_for = grant.watch, self._acquisition.renew_for
+        this_round = None if renew_for is None else Work(renew_for)
+        try:
+            leading.paused = False
+            if this_round is not None:
+                watch.start_work(this_round)
+            decision = await work()
+            if decision != "again" and decision != "stop":
+                raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
+            overrun = watch.signal() if decision == "again" and watch.has_timed_out() else None
+            if overrun is None:
+                grant.log_success()
+            elif this_round is None:
+                grant.log_failure(overrun)  # The lease has expired, which the next round finds.
+            else:
+                raise overrun  # A leader whose rounds all give up on the loss signal would otherwise keep the lease.
+            return decision
+        except BaseException as error:
+            if watch.has_timed_out() or self._is_failure(error, grant):
+                grant.log_failure(error)
+            raise
+        finally:
+            if this_round is not None:
+                watch.end_work(this_round)
+            watch.pause_work(leading)
+
+    def _is_failure(self, error: BaseException, grant: Grant) -> bool:
+        """A round that a loss, a shutdown or an interruption ends has not failed."""
+        if not isinstance(error, Exception) or _is_loss(error, grant):
+            return False
+        return isinstance(error, WrongKindError) or not self._ends_loop(error)
+
+
+def _is_loss(error: Exception, grant: Grant) -> bool:
+    """Whether the leader's own lease was lost or could not be renewed, which is no failure of the work."""
+    if isinstance(error, LeaseLostError) and error.token == grant.token:
+        return error.reason != "forked"
+    return isinstance(error, LeaseholdError) and error in grant.failed_renewals and error.retryable

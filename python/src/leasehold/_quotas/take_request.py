@@ -1,0 +1,248 @@
+"""One take on the wire, from its first attempt until it is admitted, denied or abandoned.
+
+The cluster deduplicates a take by its Idempotency-Key only if it counts the take's usage, which it does for quotas with
+allowances. A client learns which these are from the responses, or else asks when it needs to know.
+
+A reservation is sent as an estimate. Members up to 0.4.0 reject that field, so the attempt is repeated without it, and
+the process omits it for a while. That loses little, because a cluster records no estimates until its last such member
+has gone. The cluster deduplicates attempts with and without the field, and the response shows how the take was counted.
+
+Invariants: all attempts have the same key, and rising numbers, so a denial also ends the earlier ones. A counted take
+whose admission does not reach the caller is refunded.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from .._config.checks import path_of
+from .._runtime.core import lock
+from .._transport.call import Call, Observer, Reply
+from .._transport.transport import Transport
+from ..errors import LeaseholdError
+from ..quota_settings import too_old
+from .takes import Admission, Take, admission_of, settle_body
+
+Item = tuple[str, Take]
+"""A quota's name, and what to take from it."""
+
+UPGRADE_CHECK_INTERVAL = 10.0
+"""How long a field is omitted after a member has rejected it."""
+_KNOWN_QUOTAS_MAX = 10_000
+_REFUND_TIMEOUT = 5.0
+
+
+class TakeRequest:
+    """`many` selects the route for several quotas."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        items: Sequence[Item],
+        many: bool = False,
+        observer: Observer | None = None,
+        current_headers: Callable[[], dict[str, str]] | None = None,
+    ) -> None:
+        self._transport, self._items, self._observer = transport, items, observer
+        self._names = tuple(name for name, _ in items)
+        self._key = _new_key()
+        self._is_estimate = not many and items[0][1].is_estimate
+        self._body = (
+            {"items": [{"quota": name, **_fields(take)} for name, take in items]} if many else _fields(items[0][1])
+        )
+        path = "/v1/quotas/take" if many else _take_path(items[0][0])
+        self._call = Call("POST", path, expect=("taken",), attempts=0, current_headers=current_headers)
+        self._admission: Admission | None = None
+        """Set once the outcome is known."""
+
+    async def send(self, timeout: float, repeat: bool = False, repeats_if_cut: int = 0) -> Admission:
+        """Does not wait for tokens. With `repeat`, it is retried even if that may charge it twice."""
+        until = time.monotonic() + timeout
+        while True:
+            counted = self._transport.counted.get(self._names)
+            call = self._prepare(repeatable=repeat or counted is True, logged=counted is True)
+            call.repeats_if_cut = repeats_if_cut
+            try:
+                reply = await self._transport.send(call, timeout)
+            except LeaseholdError as error:
+                if call.repeatable or not (call.maybe_executed and error.retryable and await self._may_repeat(until)):
+                    raise
+            else:
+                # STALE is about an earlier attempt, which a member has kept between two polls.
+                if not self._drops_estimate(reply) and (reply.code != "STALE" or time.monotonic() >= until):
+                    return self._decide(reply)
+            timeout = max(0.001, until - time.monotonic())
+
+    async def wait(
+        self, caller: str, since: float, deadline: float, target: Hashable, timeout: float
+    ) -> Admission | None:
+        """Waits at the member until `deadline`, also through outages. Returns None if there is no decision yet."""
+        while True:
+            call = self._prepare(waiting_since=since)
+            call.headers["Leasehold-Caller"] = caller
+            reply = await self._transport.wait(call, deadline, target, timeout)
+            if not self._drops_estimate(reply):
+                return None if reply.code in ("STILL_WAITING", "STALE") else self._decide(reply)
+
+    def abandon(self) -> None:
+        """Refunds the take in the background, if it was counted. Idempotent."""
+        self._observer = None
+        if self._admission is not None and self._admission._failed_open:
+            self._admission, self._call.maybe_executed = None, True  # It may still commit.
+        if self._admission is not None:
+            refund(self._transport, self._items, self._admission, self._key)
+        elif self._call.maybe_executed and self._transport.counted.get(self._names) is not False:
+            self._transport.refunds.add(", ".join(self._names), self._undo)
+
+    def _prepare(self, **options: Any) -> Call:
+        last, body, headers = self._call, self._body, {"Idempotency-Key": self._key}
+        if self._is_estimate and time.monotonic() >= self._transport.sequences.no_estimates_until:
+            body = {**body, "estimate": True}
+        self._call = Call("POST", last.path, body, headers, last.expect, observer=self._observer, **options)
+        self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
+        self._call.current_headers = last.current_headers
+        self._call.separate_handshake = True
+        return self._call
+
+    def _drops_estimate(self, reply: Reply) -> bool:
+        """Whether the attempt must be repeated, because its member does not know estimates."""
+        if rejected := "estimate" in (self._call.body or ()) and reply.rejects("estimate"):
+            self._transport.sequences.no_estimates_until = time.monotonic() + UPGRADE_CHECK_INTERVAL
+        return rejected
+
+    def _decide(self, reply: Reply) -> Admission:
+        if len(self._names) == 1:
+            self._remember_setting(reply)
+        if reply.code not in (None, "QUOTA_EXCEEDED"):
+            raise reply.error()
+        admission = self._admission = admission_of(reply)
+        if (counted := _is_counted(admission)) or admission.charged:
+            self._remember(counted)
+        return admission
+
+    def _remember(self, counted: bool) -> None:
+        known = self._transport.counted
+        if len(known) >= _KNOWN_QUOTAS_MAX and self._names not in known:
+            known.clear()
+        known[self._names] = counted
+
+    def _remember_setting(self, reply: Reply) -> None:
+        """Members up to 0.4.0 do not send `whenUnavailable`, and show it only by failing open."""
+        known, name = self._transport.fails_open, self._names[0]
+        setting = "allow" if reply.body.get("how") == "unavailable" else reply.body.get("whenUnavailable")
+        with lock():
+            if reply.code == "QUOTA_NOT_FOUND":
+                known.pop(name, None)
+            elif setting is not None:
+                known[name] = setting == "allow"
+                known.move_to_end(name)
+                if len(known) > _KNOWN_QUOTAS_MAX:
+                    known.popitem(last=False)
+
+    async def _may_repeat(self, until: float) -> bool:
+        try:
+            return time.monotonic() < until and await self._counts(until, background=False)
+        except LeaseholdError:
+            return False
+
+    async def _counts(self, until: float, background: bool) -> bool:
+        """Whether the cluster counts this take. A peek needs no other permission than the take."""
+        if (counted := self._transport.counted.get(self._names)) is not None:
+            return counted
+        for name, take in self._items:
+            if take.key is not None:
+                call = Call(
+                    "POST", _take_path(name), {**_fields(take), "peek": True}, expect=("taken",), repeatable=False
+                )
+                sent = (
+                    _send_once(self._transport, call)
+                    if background
+                    else self._transport.send(call, until - time.monotonic())
+                )
+                if (reply := await sent).code in (None, "QUOTA_EXCEEDED") and _is_counted(admission_of(reply)):
+                    self._remember(True)
+                    return True
+        return False
+
+    async def _undo(self) -> None:
+        """One more attempt settles the outcome: either it is denied, or the take has been charged exactly once."""
+        if self._admission is None:
+            if not await self._counts(0.0, background=True):
+                return
+            reply = await _send_once(self._transport, self._prepare())
+            if self._drops_estimate(reply):
+                reply = await _send_once(self._transport, self._prepare())
+            if reply.code == "STALE" or reply.body.get("how") == "unavailable":
+                raise LeaseholdError("OUTCOME_UNKNOWN", "the take was not decided", retryable=True)
+            self._admission = self._decide(reply)
+        await _refund(self._transport, self._items, self._admission, self._key)
+
+
+def refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str | None = None) -> None:
+    """Returns the tokens of a counted take that nobody will use, in the background. Rates refill by themselves."""
+    if admission._taken_at_ms is not None:
+        request = key or _new_key()
+        transport.refunds.add(
+            ", ".join(name for name, _ in items), lambda: _refund(transport, items, admission, request)
+        )
+
+
+async def send_settle(send: Callable[[Call], Awaitable[Reply]], name: str, body: dict[str, Any], key: str) -> Reply:
+    """Sends the result of `settle_body`."""
+    call = Call("POST", f"{path_of('quotas', name)}/settle", body, {"Idempotency-Key": key})
+    reply = await send(call)
+    if reply.rejects("plan") and "takenAtMs" not in body:  # Members before 0.4.0 count no usage.
+        reply = await send(replace(call, body={**body, "plan": None}))
+    if reply.rejects("estimate"):
+        # Without the field, the tokens would stay reserved. The member that recorded them knows it.
+        error = too_old(f"settle a reservation of {name}", "0.4.0 or older")
+        error.retryable = True
+        raise error
+    return reply
+
+
+def settle_later(transport: Transport, name: str, body: dict[str, Any], key: str) -> None:
+    """Completes the settle of a counted take in the background, or its estimate would be billed."""
+    transport.refunds.add(name, lambda: _settle(transport, name, body, key))
+
+
+async def _refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str) -> None:
+    for index, (name, take) in enumerate(items):
+        if take.key is not None and admission.charged:
+            body = settle_body(take, replace(admission, charged=take.cost), 0)
+            await _settle(transport, name, body, f"{key}.{index}")
+
+
+async def _settle(transport: Transport, name: str, body: dict[str, Any], key: str) -> None:
+    reply = await send_settle(partial(_send_once, transport), name, body, key)
+    # A key that is mapped to a shared quota cannot be refunded, and a deleted quota need not be.
+    if reply.code not in (None, "INVALID_ARGUMENT", "QUOTA_NOT_FOUND"):
+        raise reply.error()
+
+
+async def _send_once(transport: Transport, call: Call) -> Reply:
+    """For the thread of `Refunds`, which paces its own retries."""
+    call.background, call.repeatable, call.maybe_executed = True, False, True
+    return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_patience), cleanup=True)
+
+
+def _new_key() -> str:
+    return os.urandom(16).hex()
+
+
+def _is_counted(admission: Admission) -> bool:
+    return admission._taken_at_ms is not None or any(one.kind == "allowance" for one in admission.limits)
+
+
+def _take_path(name: str) -> str:
+    return f"{path_of('quotas', name)}/take"
+
+
+def _fields(take: Take) -> dict[str, Any]:
+    fields = {"cost": take.cost, "key": take.key, "plan": take.plan}
+    return {name: value for name, value in fields.items() if value is not None}

@@ -1,0 +1,131 @@
+"""A take's arguments and result."""
+
+from __future__ import annotations
+
+import numbers
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from uuid import UUID
+
+from .._transport.call import Reply
+from ..errors import InvalidArgumentError
+from ..limits import Limit, exhausted_in, limits_of
+
+Key = str | int | UUID
+"""A rate-limit key. An integer or a UUID selects the same bucket as its string form."""
+
+TOKENS_MAX = 1_000_000_000
+_KEY_BYTES_MAX = 255
+_INTEGERS = (int, numbers.Integral)  # The abstract class alone is much slower.
+
+
+@dataclass(frozen=True)
+class Admission:
+    """The result of a take, true if it was admitted. Durations are in seconds."""
+
+    admitted: bool
+    charged: int
+    """The tokens charged. 0 if denied, or admitted by `whenUnavailable`, or by `shadow` without allowances."""
+    remaining: int
+    limit: int
+    reset: float
+    """The time until `remaining` equals `limit` again. Both are the smallest of all limits."""
+    retry_after: float
+    reason: str | None
+    """Either "paused" or "blocked", if that caused the denial."""
+    quota: str | None = None
+    """The quota that denied a `take_all`."""
+    headers: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """RateLimit, RateLimit-Policy and Retry-After, by lowercase name, for the response to your own caller."""
+    limits: tuple[Limit, ...] = ()
+    """Each of the key's rates and allowances. Empty if the only limit is one rate."""
+    _failed_open: bool = field(default=False, compare=False, repr=False)
+    _taken_at_ms: int | None = field(default=None, compare=False, repr=False)
+    """Set if the take was counted. It directs a settle to the take's window."""
+    _is_estimate: bool = field(default=False, compare=False, repr=False)
+    """Whether the cluster reports the tokens as reserved until they are settled."""
+
+    @property
+    def exhausted(self) -> tuple[str, ...]:
+        """The names of the `limits` that denied the take."""
+        return exhausted_in(self.limits)
+
+    def __bool__(self) -> bool:
+        return self.admitted
+
+
+@dataclass(frozen=True)
+class Take:
+    """The checked arguments of a take."""
+
+    cost: int
+    key: str | None
+    plan: str | None
+    is_estimate: bool = False
+    """Whether it will be settled."""
+
+
+def check_take(cost: int, key: Key | None, plan: str | None) -> Take:
+    return Take(check_integer(cost, "cost", 1, TOKENS_MAX), None if key is None else check_key(key), plan)
+
+
+def check_integer(value: float, what: str, low: int, high: int) -> int:
+    whole = isinstance(value, _INTEGERS) or (isinstance(value, float) and value.is_integer())
+    if not whole or isinstance(value, bool) or not low <= value <= high:
+        raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
+    return int(value)
+
+
+def key_text(key: object) -> str:
+    if isinstance(key, str):
+        return key
+    if isinstance(key, UUID):
+        return str(key)
+    if isinstance(key, numbers.Integral) and not isinstance(key, bool):
+        return str(int(key))
+    raise InvalidArgumentError(f"key must be a string, an integer or a UUID; got {type(key).__name__}")
+
+
+def is_valid_key(text: str) -> bool:
+    try:
+        return 0 < len(text.encode()) <= _KEY_BYTES_MAX
+    except UnicodeEncodeError:
+        return False
+
+
+def check_key(key: Key) -> str:
+    if not is_valid_key(text := key_text(key)):
+        raise InvalidArgumentError(f"key must be 1 to {_KEY_BYTES_MAX} bytes of UTF-8; got {text!r:.40}")
+    return text
+
+
+def settle_body(take: Take, admission: Admission, actual: int) -> dict[str, Any]:
+    body = {"key": take.key, "reserved": admission.charged, "actual": actual}
+    if admission._taken_at_ms is None:
+        # After failing open, the settle charges the whole cost, which must be counted under the take's plan.
+        return {**body, "plan": take.plan} if admission._failed_open else body
+    # Each field is sent only to a cluster that has shown that it knows it.
+    return {**body, "takenAtMs": admission._taken_at_ms, "plan": take.plan, "estimate": admission._is_estimate or None}
+
+
+def admission_of(reply: Reply) -> Admission:
+    """The reply must be an admission or a denial."""
+    get = reply.body.get
+    # Callers that pace themselves by the headers would obey a shadow limit. Members before 0.4.0 send them anyway.
+    names = () if get("how") == "shadow" else ("ratelimit", "ratelimit-policy", "retry-after")
+    return Admission(
+        admitted=reply.code is None,
+        charged=get("taken", 0) if get("how") in ("key", "exact") or "takenAtMs" in reply.body else 0,
+        remaining=get("remaining", 0),
+        limit=get("limit", 0),
+        reset=get("resetMs", 0) / 1000,
+        retry_after=0.0 if reply.code is None else reply.error().retry_after,
+        reason=get("reason"),
+        quota=get("quota"),
+        headers={name: reply.headers[name] for name in names if name in reply.headers},
+        limits=limits_of(reply.body),
+        _failed_open=get("how") == "unavailable",
+        _taken_at_ms=get("takenAtMs"),
+        _is_estimate=get("estimate") is True,
+    )

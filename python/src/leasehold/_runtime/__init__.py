@@ -1,0 +1,1 @@
+"""Waiting, time and threads, for both the blocking and the asyncio client."""

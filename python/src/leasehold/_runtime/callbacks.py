@@ -1,0 +1,70 @@
+"""Calls the application's functions from the coroutines that both clients share."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ..errors import InvalidArgumentError
+
+Event = threading.Event | asyncio.Event
+
+
+def check_stop(stop: Event | None, is_async: bool) -> Event | None:
+    """The events of gevent and multiprocessing are no subclasses of `threading.Event`."""
+    is_event = inspect.isroutine(getattr(stop, "is_set", None)) and not isinstance(stop, type)
+    if stop is None or (is_event and isinstance(stop, asyncio.Event) == is_async):
+        return stop
+    raise InvalidArgumentError(
+        f"stop must be {'an asyncio.Event' if is_async else 'a threading.Event'}; got {stop!r:.80}"
+    )
+
+
+class WrongKindError(InvalidArgumentError):
+    """A function is async and must not be, or the reverse. No retry can help."""
+
+
+class Callback:
+    """Rejects the wrong kind of function at once, or at its first call if a wrapper could hide the kind."""
+
+    def __init__(
+        self,
+        what: str,
+        function: Callable[..., Any],
+        parameters: Sequence[str],
+        is_async: bool,
+        may_be_plain: bool = False,
+    ) -> None:
+        """`is_async`: it was passed to an `AsyncClient`, which accepts a plain function only with `may_be_plain`."""
+        self._what, self._function, self._is_async, self._may_be_plain = what, function, is_async, may_be_plain
+        if not callable(function):
+            raise InvalidArgumentError(f"{what} must be a function; got {function!r:.80}")
+        for one in (function, type(function).__call__):
+            if inspect.isgeneratorfunction(one) or inspect.isasyncgenfunction(one):
+                raise WrongKindError(f"{what} must not be a generator, because calling one does not run it")
+            if inspect.iscoroutinefunction(one) and not is_async:
+                raise self._needs_async_client()
+        if inspect.isfunction(function) or inspect.ismethod(function):
+            signature = inspect.signature(function, follow_wrapped=False)
+            try:
+                signature.bind(*parameters)
+            except TypeError:
+                raise InvalidArgumentError(f"{what} must accept ({', '.join(parameters)}), not {signature}") from None
+
+    async def __call__(self, *args: object) -> Any:
+        result = self._function(*args)
+        if self._is_async:
+            if inspect.isawaitable(result):
+                return await result
+            if not self._may_be_plain:
+                raise WrongKindError(f"with an AsyncClient, {self._what} must be an async function; or use Client")
+        elif inspect.iscoroutine(result):
+            result.close()
+            raise self._needs_async_client()
+        return result
+
+    def _needs_async_client(self) -> WrongKindError:
+        return WrongKindError(f"{self._what} is async, so Client cannot run it; use AsyncClient")

@@ -1,0 +1,126 @@
+"""The two ways to wait: by blocking the thread, or on the asyncio event loop.
+
+All logic is written once, as coroutines that wait only through a `Runtime`. Under the blocking runtime they never
+suspend, so `run` completes them in one step, without an event loop.
+
+gevent may patch the standard library after this module is imported, so whatever blocks is looked up on each use.
+"""
+
+from __future__ import annotations
+
+import _thread
+import asyncio
+import math
+import os
+import select
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar, cast
+
+T = TypeVar("T")
+
+WAKEUP_MAX = 86400.0  # Locks and timers reject infinity.
+_locks: dict[int, _thread.RLock] = {}
+
+
+def lock() -> _thread.RLock:
+    """The lock for all shared state, never held while waiting. A forked child gets its own.
+
+    gevent replaces `threading.RLock` with Python code, which an exception from a signal handler can leave locked.
+    """
+    # At exit, a daemon thread can be stopped while it holds the lock, and finalizers still release leases.
+    pid = 0 if sys.is_finalizing() else os.getpid()
+    return _locks.get(pid) or _locks.setdefault(pid, _thread.RLock())
+
+
+def holds_lock() -> bool:
+    """Whether this thread is inside `with lock()`, as a signal handler or a finalizer can be."""
+    return bool(lock()._is_owned())  # type: ignore[attr-defined]
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Completes a coroutine that uses the blocking runtime."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return cast(T, stop.value)
+    raise AssertionError("a blocking call was suspended")
+
+
+class Wakeup:
+    """Wakes one waiting thread or greenlet, from any thread. The waiter must check its condition again."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        with lock():
+            if self._lock.locked():
+                self._lock.release()
+
+    async def wait(self, timeout: float) -> None:
+        """Returns after the timeout, or once `set` has been called since the last return."""
+        self._lock.acquire(timeout=max(0.0, min(timeout, WAKEUP_MAX)))
+
+
+def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
+    """Schedules a call from any thread, unless the loop is closed."""
+    try:
+        loop.call_soon_threadsafe(function)
+    except RuntimeError:
+        if not loop.is_closed():
+            raise
+
+
+def is_ready(sock: socket.socket, write: bool, timeout: float) -> bool:
+    """Blocks for up to the timeout. `selectors` would swallow an InterruptedError from a signal handler."""
+    if not hasattr(select, "poll"):  # `select` fails on descriptors above 1023.
+        return any(select.select([] if write else [sock], [sock] if write else [], [sock], timeout))
+    poll = select.poll()
+    poll.register(sock, select.POLLOUT if write else select.POLLIN)
+    return bool(poll.poll(math.ceil(timeout * 1000)))
+
+
+class Runtime:
+    """The blocking runtime. `event_loop.py` has the other."""
+
+    def now(self) -> float:
+        """The clock of a request's deadlines."""
+        return time.monotonic()
+
+    def loop(self) -> asyncio.AbstractEventLoop | None:
+        return None
+
+    def wakeup(self) -> Wakeup:
+        return Wakeup()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def ready(self, sock: socket.socket, write: bool, timeout: float) -> None:
+        """Returns when the socket is ready, or after the timeout."""
+        is_ready(sock, write, timeout)
+
+    async def blocking(self, function: Callable[[], T], timeout: float) -> T:
+        """Calls a function that reads files or resolves names."""
+        return function()
+
+    async def shielded(self, cleanup: Coroutine[Any, Any, T]) -> T:
+        """Runs a cleanup that must outlive the cancellation of its caller."""
+        return await cleanup
+
+    async def complete(self, cleanup: Callable[[float], Coroutine[Any, Any, T]], timeout: float, grace: float) -> T:
+        """Runs an idempotent `cleanup(timeout)`. An interruption propagates once it is done, or after `grace`."""
+        try:
+            return await cleanup(timeout)
+        except BaseException as error:
+            if not isinstance(error, GeneratorExit):
+                await cleanup(min(timeout, grace))
+            raise
+
+    async def close(self) -> None:
+        """Waits for cleanups, and frees resources."""

@@ -1,0 +1,120 @@
+"""The runtime that waits on the asyncio event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import socket
+import time
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import Any, TypeVar
+
+from .core import WAKEUP_MAX, Runtime, Wakeup, call_on_loop
+from .failures import DeadlineError
+from .timers import Workers
+
+T = TypeVar("T")
+
+
+class _TaskWakeup(Wakeup):
+    def __init__(self) -> None:
+        self._loop, self._event = asyncio.get_running_loop(), asyncio.Event()
+
+    def set(self) -> None:
+        call_on_loop(self._loop, self._event.set)
+
+    async def wait(self, timeout: float) -> None:
+        timer = self._loop.call_later(min(timeout, WAKEUP_MAX), self._event.set)
+        try:
+            await self._event.wait()
+        finally:
+            timer.cancel()
+            self._event.clear()
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+class AsyncioRuntime(Runtime):
+    """Waits on the running event loop. No request occupies a thread, and the loop's default executor is not used."""
+
+    def __init__(self) -> None:
+        self._workers = Workers(8)
+        # The event loop references its tasks only weakly.
+        self._cleanups: set[asyncio.Task[Any]] = set()
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    def wakeup(self) -> Wakeup:
+        return _TaskWakeup()
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def ready(self, sock: socket.socket, write: bool, timeout: float) -> None:
+        loop, fd = asyncio.get_running_loop(), sock.fileno()
+        future: asyncio.Future[None] = loop.create_future()
+        (loop.add_writer if write else loop.add_reader)(fd, _resolve, future)
+        timer = loop.call_later(timeout, _resolve, future)
+        try:
+            await future
+        finally:
+            timer.cancel()
+            (loop.remove_writer if write else loop.remove_reader)(fd)
+
+    async def blocking(self, function: Callable[[], T], timeout: float) -> T:
+        future, wakeup = Future[T](), self.wakeup()
+
+        def work() -> None:
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(function())
+                except Exception as error:
+                    future.set_exception(error)
+                wakeup.set()
+
+        try:
+            if not self._workers.submit(work):
+                raise RuntimeError("cannot start a thread to resolve a name or read a file")
+            await wakeup.wait(timeout)
+            if not future.done():
+                raise DeadlineError("timed out resolving a name or reading a file")
+            return future.result()
+        finally:
+            future.cancel()
+
+    def _start(self, cleanup: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.create_task(cleanup)
+        self._cleanups.add(task)
+        task.add_done_callback(self._cleanups.discard)
+        return task
+
+    async def shielded(self, cleanup: Coroutine[Any, Any, T]) -> T:
+        return await asyncio.shield(self._start(cleanup))
+
+    async def complete(self, cleanup: Callable[[float], Coroutine[Any, Any, T]], timeout: float, grace: float) -> T:
+        # A shield is not enough: `asyncio.run` cancels every task, and waits only for those that it has canceled.
+        task, end = self._start(cleanup(timeout)), math.inf
+        cancellation: asyncio.CancelledError | None = None
+        while (left := end - time.monotonic()) > 0:
+            try:
+                await asyncio.wait([task], timeout=None if left == math.inf else left)
+            except asyncio.CancelledError as error:
+                cancellation, end = error, min(end, time.monotonic() + grace)
+            if task.done():
+                if not task.cancelled() and not isinstance(task.exception(), KeyboardInterrupt | SystemExit):
+                    break
+                task = self._start(cleanup(min(timeout, grace)))
+        if cancellation is not None:
+            raise cancellation
+        return task.result()
+
+    async def close(self) -> None:
+        loop = asyncio.get_running_loop()
+        # Unlike `gather`, `wait` does not pass a cancellation on.
+        while tasks := [task for task in list(self._cleanups) if task.get_loop() is loop and not task.done()]:
+            await asyncio.wait(tasks)

@@ -1,0 +1,141 @@
+"""The timer thread and the worker threads. They exist only while they have work; a forked child inherits none."""
+
+from __future__ import annotations
+
+import _thread
+import heapq
+import itertools
+import os
+import time
+from collections import deque
+from collections.abc import Callable
+
+from .core import Wakeup, lock, run
+
+_PERIOD = 1.0  # Timeouts stand still while the system is suspended, so no wait is longer than this.
+
+
+def spawn(function: Callable[[], object]) -> bool:
+    """Starts a daemon thread, or returns False. `Thread.start` would wait for it, and so could be interrupted."""
+    try:
+        _thread.start_new_thread(function, ())
+    except RuntimeError as error:
+        if error.__traceback__ and error.__traceback__.tb_next:  # From a signal handler.
+            raise
+        return False
+    return True
+
+
+class Workers:
+    """Runs functions in order, in at most `size` threads. Unlike those of a ThreadPoolExecutor, they delay no exit."""
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+        self._queue: deque[Callable[[], object]] = deque()
+        self._threads: set[object] = set()
+
+    def submit(self, function: Callable[[], object]) -> bool:
+        """Returns False if no thread runs and none can be started."""
+        with lock():
+            self._start()
+            if self._threads:
+                self._queue.append(function)
+            return bool(self._threads)
+
+    def _start(self) -> None:
+        thread = object()
+        if len(self._threads) < self._size and spawn(lambda: self._run(thread)):
+            self._threads.add(thread)
+
+    def _run(self, thread: object) -> None:
+        try:
+            while True:
+                with lock():
+                    if not self._queue:
+                        self._threads.discard(thread)
+                        return
+                    function = self._queue.popleft()
+                function()
+        except BaseException:
+            with lock():
+                self._threads.discard(thread)
+                self._start()
+            raise
+
+
+class Timers:
+    """Calls each scheduled function when it is due, and once a second until it is canceled. It must not block."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._due: dict[Callable[[], None], float] = {}
+        self._heap: list[tuple[float, int, Callable[[], None]]] = []  # Entries that differ from `_due` are skipped.
+        self._sequence = itertools.count()
+        self._wakeup: Wakeup | None = None  # That of the running thread.
+
+    def __len__(self) -> int:
+        return len(self._due)
+
+    @property
+    def running(self) -> bool:
+        return self._wakeup is not None
+
+    def schedule(self, function: Callable[[], None], delay: float) -> float:
+        """Returns the `time.monotonic()` at which it is due."""
+        with lock():
+            at = time.monotonic() + min(delay, _PERIOD)
+            heapq.heappush(self._heap, (at, next(self._sequence), function))
+            self._due[function] = at
+            if self._wakeup is None:
+                self._start()
+            elif self._heap[0][0] == at:
+                self._wakeup.set()
+            return at
+
+    def cancel(self, function: Callable[[], None]) -> None:
+        with lock():
+            self._due.pop(function, None)
+            if not self._due and self._wakeup is not None:
+                self._wakeup.set()
+
+    def _start(self) -> None:
+        wakeup = Wakeup()
+        if spawn(lambda: self._run(wakeup)):
+            self._wakeup = wakeup
+
+    def _run(self, wakeup: Wakeup) -> None:
+        try:
+            while True:
+                with lock():
+                    # Under gevent this is a greenlet, which survives a fork.
+                    if self._wakeup is not wakeup or self._pid != os.getpid():
+                        return
+                    if not self._due:
+                        self._wakeup, self._heap = None, []
+                        return
+                    while self._due.get(self._heap[0][2]) != self._heap[0][0]:
+                        heapq.heappop(self._heap)
+                    at, _, function = self._heap[0]
+                    if (delay := at - time.monotonic()) <= 0:
+                        self.schedule(function, _PERIOD)
+                if delay <= 0:
+                    function()
+                else:
+                    run(wakeup.wait(delay))
+        except BaseException:
+            with lock():  # One failure must not stop the renewals of every lease.
+                self._wakeup = None
+                self._start()
+            raise
+
+
+_timers: dict[int, Timers] = {}
+
+
+def timers() -> Timers:
+    pid = os.getpid()
+    with lock():
+        if pid not in _timers:
+            _timers.clear()
+            _timers[pid] = Timers()
+        return _timers[pid]

@@ -1,0 +1,153 @@
+"""What one client is doing in one process: its running operations, its leases, and how far it has closed.
+
+| state    | begins                                          | the client                                           |
+|----------|-------------------------------------------------|------------------------------------------------------|
+| open     |                                                 | works normally                                       |
+| draining | with `close(drain=...)`                         | stops `lead` and `partitions`, and starts no job     |
+| closing  | once it is no longer `busy`, or at the deadline | signals a loss, releases, and sends no other request |
+| finished | once all is released, or 2 s later              | is closed, as after a plain `close()`                |
+
+Each state's flag stays true in the later ones. `_leases/drain.py` acts on them. `renew_for` renews until the last.
+"""
+
+from __future__ import annotations
+
+import contextvars
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Literal, Protocol, TypeVar
+
+from .._runtime.core import Runtime, lock
+from ..errors import closed_error
+from .call import Abort
+
+T = TypeVar("T")
+
+_PRUNE_MIN = 64
+_WORK = ("lead", "partitions", "job", "block")
+
+
+@dataclass(eq=False)
+class Operation:
+    """A loop, job or block of the application, or a request that a drain waits for."""
+
+    kind: Literal["lead", "partitions", "job", "block", "campaign", "acquire", "release"]
+    name: str
+    delays_drain: bool = True
+    abort: Abort | None = None
+    running: bool = False
+
+
+class Held(Protocol):
+    """A lease, as a drain sees it."""
+
+    name: str
+    has_owner: bool
+    blocks: set[Operation]
+    recalled: bool
+
+    def remaining(self) -> float: ...
+
+    def signal_loss(self) -> None: ...
+
+    async def release(self, timeout: float, background: bool) -> bool: ...
+
+
+class Draining(Protocol):
+    """A drain, as the client's other parts see it."""
+
+    async def join(self, runtime: Runtime) -> None: ...
+
+    def defer(self, function: Callable[[], object]) -> bool: ...
+
+
+_callers: contextvars.ContextVar[tuple[Operation, ...]] = contextvars.ContextVar("leasehold_callers", default=())
+"""The work that the current thread, greenlet or task is part of. Some of it may have ended."""
+
+
+class Activity:
+    def __init__(self) -> None:
+        self._operations: dict[Operation, None] = {}
+        self._grants: dict[Held, None] = {}  # Those that are not released. Some may be lost.
+        self._prune_at = _PRUNE_MIN
+        self._drain: dict[
+            None, Draining
+        ] = {}  # `setdefault` is atomic, and a signal handler must not wait for the lock.
+        self._stopped: set[tuple[str, str]] = set()  # The kind and name of each loop that a drain has stopped.
+        self.closing = False
+        self.finished = False
+
+    @property
+    def draining(self) -> bool:
+        return bool(self._drain)
+
+    @property
+    def drain(self) -> Draining | None:
+        return self._drain.get(None)
+
+    def set_drain(self, drain: Draining) -> bool:
+        """Returns False if there is one already."""
+        return self._drain.setdefault(None, drain) is drain
+
+    @property
+    def busy(self) -> bool:
+        with lock():
+            return any(one.delays_drain for one in self.running()) or any(one.remaining() for one in list(self._grants))
+
+    def running(self) -> list[Operation]:
+        """A copy, because even under the lock a finalizer or a signal handler can release a lease."""
+        return list(self._operations)
+
+    def held(self) -> list[Held]:
+        with lock():
+            return [grant for grant in list(self._grants) if grant.remaining() > 0]
+
+    def includes_caller(self) -> bool:
+        return any(operation in self._operations for operation in _callers.get())
+
+    def begin(self, operation: Operation) -> None:
+        with lock():
+            self._operations[operation], operation.running = None, True
+        if operation.kind in _WORK:
+            _callers.set((*[one for one in _callers.get() if one.running], operation))
+
+    def end(self, operation: Operation) -> None:
+        """It is safe to repeat."""
+        with lock():
+            operation.running = False
+            self._operations.pop(operation, None)
+            # The drain's thread could miss the moment between two blocks of a loop.
+            if self._drain and not self.closing and not self.busy:
+                self.closing = True
+
+    async def track(self, operation: Operation, function: Callable[[], Awaitable[T]]) -> T:
+        try:
+            self.begin(operation)
+            result = await function()
+            self.end(operation)
+            return result
+        except BaseException:
+            self.end(operation)  # A signal handler may have interrupted the first.
+            raise
+
+    async def run_loop(self, operation: Operation, function: Callable[[], Awaitable[None]]) -> None:
+        """A loop that starts late returns at once, because a signal can arrive during startup. One that is restarted
+        after the drain has stopped it raises CLOSED, or its caller would restart it forever."""
+        key = (operation.kind, operation.name)
+        if key in self._stopped:
+            raise closed_error()
+        if not self.draining:
+            await self.track(operation, function)
+        if self.draining:
+            self._stopped.add(key)
+
+    def add_grant(self, grant: Held) -> None:
+        with lock():
+            if len(self._grants) >= self._prune_at:  # A program may let all of its leases expire.
+                self._grants = dict.fromkeys(self.held())
+                self._prune_at = max(_PRUNE_MIN, 2 * len(self._grants))
+            self._grants[grant] = None
+
+    def remove_grant(self, grant: Held) -> None:
+        with lock():
+            self._grants.pop(grant, None)

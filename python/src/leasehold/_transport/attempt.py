@@ -1,0 +1,109 @@
+"""One attempt of a call: it gets a connection to a member, sends the request, and waits for the response."""
+
+from __future__ import annotations
+
+import math
+import time
+from functools import partial
+
+from .._config.endpoint import Endpoint
+from .._runtime.core import Wakeup, lock
+from .._runtime.failures import DeadlineError, ProxyError, is_io_failure
+from ..errors import LeaseholdError
+from .call import WAIT_MAX, Reply
+from .connections import CONNECT_PATIENCE_MAX
+from .http import Connection
+from .late_responses import keep_for_late_response
+from .messages import encode_request, reply_of
+from .sending import Sending, Unanswered
+
+_WAITED_MAX = 7 * 86400
+
+
+async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
+    client, call, wait, sent = sending.client, sending.call, sending.wait, None
+    try:
+        if wait is not None:
+            poll = sending.lanes.poll_seconds(sending.lane)
+            if call.body and call.body.get("waitForever"):  # The member does not know when the wait ends.
+                poll = max(0.001, min(poll, wait.end - time.monotonic()))
+            call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
+            patience += max(poll, 2 * poll - 1)
+        connection = await _connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
+        if wait is not None:
+            wait_ms = max(1, math.ceil(min(WAIT_MAX, wait.end - time.monotonic()) * 1000))
+            call.body = {**(call.body or {}), "waitMs": wait_ms}
+        if call.waiting_since is not None:
+            waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
+            call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
+        if call.current_headers is not None:
+            call.headers.update(call.current_headers())
+        if call.current_fields is not None:
+            call.body = {**(call.body or {}), **call.current_fields()}
+        now, deadline = sending.runtime.now(), sending.deadline
+        # A call that cannot be repeated gains nothing by giving up early.
+        until = min(deadline, now + patience) if call.repeatable or wait else deadline
+        if call.attempts is not None:
+            attempt = call.attempts = call.attempts + 1
+        remaining = (deadline if call.logged else until) - now
+        if call.on_late_success is not None:  # Its success counts even after the call has timed out.
+            remaining = max(remaining, call.expires - time.monotonic())
+        request = encode_request(client, endpoint, call, attempt, remaining)
+        earlier, call.maybe_executed, sent = call.maybe_executed, True, client.clock.now()
+        reply = reply_of(client, call, endpoint, await connection.exchange(request, until), sent, earlier)
+        with lock():
+            connections = sending.state.connections
+            if reply.status < 500:
+                sending.lane.answered_at = connections.answered_at[endpoint] = time.monotonic()
+            if connections.may_keep(endpoint):
+                sending.connection = None
+                connections.idle[endpoint].append(connection)
+        return reply
+    except OSError as error:
+        if not is_io_failure(error):
+            raise
+        sending.timed_out = isinstance(error, DeadlineError)
+        if isinstance(error, ProxyError):
+            sending.proxy_error = f"{endpoint.url}: {error}"
+        if sending.connection is not None and sent is not None:
+            sending.cuts += not sending.timed_out
+            endpoint.skip(sending.connection.address)
+            if call.logged and isinstance(error, DeadlineError):
+                keep_for_late_response(sending, Unanswered(sending.connection, endpoint, sent, Wakeup()))
+        raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
+    finally:
+        sending.end_attempt()
+
+
+async def _connect(sending: Sending, endpoint: Endpoint, patience: float) -> Connection:
+    """Sets `sending.connection` to an idle connection or a new one."""
+    client, runtime, connections = sending.client, sending.runtime, sending.state.connections
+    idle = connections.idle[endpoint]
+    if client.secrets.is_stale():
+        await client.secrets.refresh(runtime, min(patience, sending.deadline - runtime.now()))
+    with lock():
+        # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
+        while len(idle) > int(sending.wait is not None):
+            connection = sending.connection = idle.pop()
+            if connection.reusable():
+                connection.runtime = runtime
+                return connection
+            connection.close()
+    started = runtime.now()
+    until = min(sending.deadline, started + max(patience, sending.call.connect_patience, connections.patience))
+    outlives = sending.call.separate_handshake and until == sending.deadline
+    adopt = partial(connections.adopt_handshake, endpoint, time.monotonic()) if outlives else None
+    try:
+        context = client.secrets.context
+        sending.connection = await Connection.open(runtime, endpoint, context, client.server_name, until, adopt)
+    except DeadlineError:
+        sending.handshake_cut_short = outlives and runtime.now() >= until
+        # Handshakes may be slow at every member. Trying each for as long would use up the timeout.
+        connections.patience = min(CONNECT_PATIENCE_MAX, max(connections.patience, 2 * (until - started)))
+        raise
+    took = runtime.now() - started
+    connections.patience = min(CONNECT_PATIENCE_MAX, 2 * took)
+    if sending.call.separate_handshake and not sending.connected:
+        sending.deadline += took  # With sparse traffic, no connection lasts from one call to the next.
+    sending.connected = True
+    return sending.connection

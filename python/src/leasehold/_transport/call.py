@@ -1,0 +1,144 @@
+"""A call to the cluster, and its reply."""
+
+from __future__ import annotations
+
+import math
+import weakref
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from .._runtime.core import Wakeup, lock
+from ..errors import InvalidArgumentError, LeaseholdError, closed_error
+
+WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
+OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
+
+
+class Observer(Protocol):
+    """Learns the outcome of each attempt of a call."""
+
+    def answered(self) -> None:
+        """A member has responded with a status below 500."""
+
+    def failed(self, error: LeaseholdError, since: float) -> None:
+        """`since` is the `time.monotonic()` from which the member was failing. Raising the error ends the call."""
+
+    def why_waiting(self) -> str | None:
+        """For the warning about a wait that goes on through an outage. None if the outage is about to end the wait."""
+
+
+class Abort:
+    """Lets another thread end a call with CLOSED, even in the middle of a long poll."""
+
+    def __init__(self) -> None:
+        self.requested = False
+        self.waiter: Wakeup | None = None
+        self.interrupt: weakref.WeakMethod[Callable[[], None]] | None = None
+
+    def request(self) -> None:
+        """Wakes the call where it waits now. Repeat it until the call has ended: it may have been about to wait."""
+        with lock():
+            self.requested = True
+            if self.waiter is not None:
+                self.waiter.set()
+            if self.interrupt is not None and (interrupt := self.interrupt()) is not None:
+                interrupt()
+
+
+@dataclass
+class Call:
+    """One request, with all its attempts."""
+
+    method: str
+    path: str
+    body: dict[str, Any] | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    expect: tuple[str, ...] = ()
+    """The integer fields that a successful response must have."""
+    keeps_none: bool = False
+    """Fields of the body that are None are sent as null, instead of being omitted."""
+    repeatable: bool = True
+    """False if it must not be sent again once it may have been executed."""
+    repeats_if_cut: int = 0
+    """How often it is sent again anyway if its connection closes without a response, as when a member stops."""
+    persistent: bool = False
+    """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
+    final: tuple[str, ...] = ()
+    """The codes of 5xx problems that are returned like a 4xx problem, instead of being retried."""
+    patience: float = 1.0
+    """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
+    connect_patience: float = 0.0
+    """The least that an attempt waits for a new connection with its TLS handshake."""
+    separate_handshake: bool = False
+    """For a timeout that may cover only one round trip. The first handshake to complete does not count against it, and
+    one that it cuts short is completed in a thread, for a later call. Nothing has been sent on such a connection."""
+    renewal: bool = False
+    """A renewal or a claim, which queues behind no other kind of request."""
+    background: bool = False
+    """Sent by one of this library's threads, which blocks even if the client is for asyncio."""
+    not_after: float = math.inf
+    """Time queued for a connection extends the timeout, but not beyond this `time.monotonic()`."""
+    expires: float = math.inf
+    """Stalls of this process extend the timeout and `not_after`, but not beyond this `time.monotonic()`."""
+    superseded: Callable[[], bool] | None = None
+    """Once it returns true, the call raises `SupersededError` instead of waiting."""
+    logged: bool = False
+    """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
+    waiting_since: float | None = None
+    """The `time.monotonic()` that sets a waiting take's place in the queue, at any member."""
+    current_headers: Callable[[], dict[str, str]] | None = None
+    """Returns the headers whose values change from one attempt to the next."""
+    current_fields: Callable[[], dict[str, Any]] | None = None
+    """The same for fields of the body."""
+    optional_fields: Callable[[], dict[str, Any]] | None = None
+    """The same for fields that a member before 0.6.0 rejects. It then becomes None, and the call is sent again."""
+    attempts: int | None = None
+    """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
+    maybe_executed: bool = False
+    observer: Observer | None = None
+    on_success: Callable[[], None] | None = None
+    """For `clean_up`, which may succeed after its caller has left."""
+    on_late_success: Callable[[Reply], None] | None = None
+    """For a logged call. A thread reads its late replies as they arrive, until it is superseded, even if it fails."""
+    abort: Abort | None = None
+
+    def check_not_aborted(self) -> None:
+        if self.abort is not None and self.abort.requested:
+            raise closed_error()
+
+
+@dataclass
+class Reply:
+    status: int
+    headers: dict[str, str]
+    body: dict[str, Any]
+    sent: float
+    """`Clock.now()` from before the attempt was sent."""
+    in_doubt: bool = False
+    """Another attempt of its call may have been executed."""
+
+    @property
+    def code(self) -> str | None:
+        return None if self.status < 400 else str(self.body["code"])
+
+    def rejects(self, name: str) -> bool:
+        """Whether the member is too old to know this field or query parameter. It has then executed nothing."""
+        if self.code != "INVALID_ARGUMENT":
+            return False
+        kind, _, names = str(self.body.get("detail")).partition(": ")
+        return kind in ("unknown field", "unknown query parameter") and f'"{name}"' in names
+
+    def error(self) -> LeaseholdError:
+        body, header = self.body, self.headers.get("retry-after", "")
+        detail = f"{body.get('detail')!s:.1000}"
+        after = body.get("retryAfterMs")
+        seconds = after / 1000 if isinstance(after, int) else int(header[:9]) if header.isdecimal() else 0
+        error = (
+            InvalidArgumentError(detail)
+            if self.code == "INVALID_ARGUMENT"
+            else LeaseholdError(str(self.code), detail, bool(body.get("retryable")), retry_after=seconds)
+        )
+        if self.in_doubt or (self.status >= 500 and body.get("executed") is not False):
+            error.executed = "unknown"
+        return error

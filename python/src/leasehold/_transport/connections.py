@@ -1,0 +1,79 @@
+"""A process's idle connections, and the order in which it tries the members."""
+
+from __future__ import annotations
+
+import math
+import time
+
+from .._config.endpoint import Endpoint
+from .._runtime.core import Wakeup, lock
+from .._runtime.failures import is_io_failure
+from .._runtime.timers import spawn
+from .backoff import jitter
+from .http import Connection
+from .lanes import Lanes
+
+CONNECT_PATIENCE_MAX = 3.0
+_IDLE_MAX = 64
+
+
+class Connections:
+    def __init__(self, endpoints: list[Endpoint], lanes: Lanes) -> None:
+        self._lanes, self._closed = lanes, False
+        self.endpoints = jitter.sample(endpoints, len(endpoints))
+        """The first is in use. Failed ones go last."""
+        self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
+        self.answered_at = dict.fromkeys(endpoints, -math.inf)
+        """The last response below 500, or late handshake."""
+        self.patience = 0.0
+        """How long a connection with its TLS handshake may take. It follows how long the last one took."""
+
+    def may_keep(self, endpoint: Endpoint) -> bool:
+        count = len(self.idle[endpoint])
+        room = count < _IDLE_MAX or count < self._lanes.queued
+        return room and not self._closed and endpoint is self.endpoints[0]
+
+    def demote(self, endpoint: Endpoint) -> None:
+        with lock():
+            self.endpoints = sorted(self.endpoints, key=lambda one: one is endpoint)
+
+    def fail_over(self, endpoint: Endpoint, stopping: bool = False) -> None:
+        with lock():
+            self.demote(endpoint)
+            while (stopping or self.endpoints[0] is not endpoint) and self.idle[endpoint]:
+                self.idle[endpoint].pop().close()
+
+    def close(self) -> None:
+        with lock():
+            self._closed = True
+            for idle in self.idle.values():
+                while idle:
+                    idle.pop().close()
+
+    def adopt_handshake(self, endpoint: Endpoint, since: float, connection: Connection) -> bool:
+        """Completes a handshake in a thread, and keeps the connection. Returns False if there is no room for that."""
+        lane, place = self._lanes.handshakes, Wakeup()
+
+        def complete() -> None:
+            kept = False
+            try:
+                connection.late_handshake(CONNECT_PATIENCE_MAX)
+                with lock():
+                    if max(self.answered_at.values()) < since:  # No other member has proved faster.
+                        self.endpoints = sorted(self.endpoints, key=lambda one: one is not endpoint)
+                    self.answered_at[endpoint] = time.monotonic()
+                    if kept := self.may_keep(endpoint):
+                        self.idle[endpoint].append(connection)
+            except OSError as error:
+                if not is_io_failure(error):
+                    raise
+                self.fail_over(endpoint)
+            finally:
+                if not kept:
+                    connection.close()
+                lane.leave(place)
+
+        with lock():
+            if adopted := lane.has_room and spawn(complete):
+                lane.enter(place)
+            return adopted

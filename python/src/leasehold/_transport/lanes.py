@@ -1,0 +1,117 @@
+"""Bounds a client's connections. Each kind of request has a lane of its own, so that no kind can starve another.
+
+A waiting acquire or take is in one of three states:
+
+- It has one of the `waiting` lane's connections, which it keeps until its wait ends.
+- Otherwise, if it is this client's oldest waiter for its lease or key, it takes turns with other such waiters at short
+  polls in the `rotating` lane. The member keeps its place between polls.
+- Otherwise it is queued here, and sends nothing. It could not be served before that oldest waiter anyway.
+
+Invariant: `leave` is idempotent, and completes an earlier `leave` that an exception interrupted.
+"""
+
+from __future__ import annotations
+
+import math
+import sys
+from collections import OrderedDict
+from collections.abc import Hashable
+
+from .._runtime.core import Wakeup, lock
+from .._runtime.timers import Workers
+
+_FILES_MAX = 16384
+_HANDSHAKES_MAX = 16
+_POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
+_POLLS_PER_SECOND = 50
+_FIRST_POLL = 0.05
+_ROTATION = 2.0  # An offer must be claimed within 3 s, and a place is kept for 5 s.
+_ROTATING_POLLS_PER_SECOND = 600
+
+
+class Lane:
+    """A first-come, first-served semaphore for threads, greenlets and tasks. A caller is identified by its wakeup."""
+
+    def __init__(self, size: int) -> None:
+        self.size = size
+        self.admitted: set[Wakeup] = set()
+        self.queue: OrderedDict[Wakeup, None] = OrderedDict()
+        self.answered_at = -math.inf
+        """When a member last responded to a request in this lane."""
+
+    @property
+    def has_room(self) -> bool:
+        return len(self.admitted) < self.size
+
+    def enter(self, caller: Wakeup) -> None:
+        with lock():
+            if self.queue or not self.has_room:
+                self.queue[caller] = None
+            else:
+                self.admitted.add(caller)
+
+    def leave(self, caller: Wakeup) -> None:
+        with lock():
+            self.queue.pop(caller, None)
+            self.admitted.discard(caller)
+            while self.queue and ((first := next(iter(self.queue))) in self.admitted or self.has_room):
+                self.admitted.add(first)
+                first.set()
+                self.queue.pop(first, None)
+
+
+class Lanes:
+    """Together they use less than half of the process's open files."""
+
+    def __init__(self) -> None:
+        unit = max(1, _open_files_max() // 32)
+        self.renewals, self.cleanups, self.calls = Lane(unit), Lane(unit), Lane(2 * unit)
+        self.waiting, self.joining, self.rotating = Lane(8 * unit), Lane(unit), Lane(unit)
+        self.late, self.late_readers = Lane(unit), Workers(unit)
+        """Connections that stay open for a late response, and the threads that read those of renewals."""
+        self.handshakes = Lane(min(_HANDSHAKES_MAX, max(1, unit // 2)))
+        """Connections whose call has timed out, and whose handshake a thread completes."""
+        self.renewers, self.checkers = Workers(unit), Workers(unit)
+        """The threads for `renew_for` and for the loss signal. More would only wait for a connection."""
+        self._by_target: dict[Hashable, Lane] = {}
+
+    @property
+    def queued(self) -> int:
+        """The requests that are about to need a connection."""
+        return sum(len(lane.queue) for lane in (self.renewals, self.cleanups, self.calls, self.joining, self.rotating))
+
+    def add_waiter(self, waiter: Wakeup, target: Hashable) -> None:
+        with lock():
+            self.waiting.enter(waiter)
+            self._by_target.setdefault(target, Lane(1)).enter(waiter)
+
+    def may_poll(self, waiter: Wakeup, target: Hashable) -> bool:
+        return waiter in self.waiting.admitted or waiter in self._by_target[target].admitted
+
+    def remove_waiter(self, waiter: Wakeup, target: Hashable) -> None:
+        with lock():
+            self.waiting.leave(waiter)
+            if lane := self._by_target.get(target):
+                lane.leave(waiter)
+                if not lane.admitted:
+                    del self._by_target[target]
+
+    def poll_seconds(self, lane: Lane) -> float:
+        """How long the member may hold a poll that is sent in this lane."""
+        if lane is self.waiting:
+            # At 1 s, a waiter leaves a frozen member in time to claim an offer. Many waiters poll less often, or they
+            # would overload the member, time out, and overload it further.
+            return min(_POLL_MAX, max(1.0, len(lane.admitted) / _POLLS_PER_SECOND))
+        if lane is self.rotating:
+            turn = _ROTATION * lane.size / (len(lane.queue) + len(self.joining.queue) + 1)
+            return min(1.0, max(turn, lane.size / _ROTATING_POLLS_PER_SECOND))
+        return _FIRST_POLL
+
+
+def _open_files_max() -> int:
+    if sys.platform == "win32":
+        return 512  # The limit of `select`.
+    import resource
+
+    soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return _FILES_MAX if soft == resource.RLIM_INFINITY else min(soft, _FILES_MAX)

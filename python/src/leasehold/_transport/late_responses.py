@@ -1,0 +1,69 @@
+"""Keeps the connections of logged attempts that have timed out, because their success still counts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Literal
+
+from .._runtime.core import Runtime, lock, run
+from .._runtime.failures import is_io_failure
+from ..errors import LeaseholdError
+from .call import Reply
+from .messages import reply_of
+from .sending import Sending, Unanswered
+from .state import PATIENCE_MAX
+
+_UNANSWERED_MAX = 3
+_LATE_WAIT = 0.1  # How often a thread that waits for a late response checks whether it is still needed.
+
+
+def keep_for_late_response(sending: Sending, one: Unanswered) -> None:
+    lanes, late = sending.lanes, sending.lanes.late
+    with lock():
+        if len(sending.unanswered) < _UNANSWERED_MAX and late.has_room:
+            sending.unanswered.append(one)
+            sending.connection = None
+            late.enter(one.place)
+            if on_success := sending.call.on_late_success:
+                one.in_thread = lanes.late_readers.submit(lambda: _read_in_thread(sending, one, on_success))
+
+
+async def late_success(sending: Sending) -> Reply | None:
+    """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
+    for one in sending.own_unanswered():
+        outcome = await _late_outcome(sending, one, 0.0)
+        if isinstance(outcome, Reply):
+            return outcome
+        if outcome == "failed":
+            one.close(sending.lanes)
+            sending.unanswered.remove(one)
+    return None
+
+
+async def _late_outcome(sending: Sending, one: Unanswered, wait: float) -> Reply | Literal["pending", "failed"]:
+    try:
+        response = await one.connection.late_response(wait)
+        if response is None:
+            return "pending"
+        if response[0] == 200:
+            return reply_of(sending.client, sending.call, one.endpoint, response, one.sent, earlier=True)
+    except (OSError, LeaseholdError) as error:
+        if isinstance(error, OSError) and not is_io_failure(error):
+            raise
+    return "failed"
+
+
+def _read_in_thread(sending: Sending, one: Unanswered, on_success: Callable[[Reply], None]) -> None:
+    client, call, until = sending.client, sending.call, time.monotonic() + PATIENCE_MAX
+    try:
+        one.connection.runtime = Runtime()
+        while time.monotonic() < until and not client.disconnected and not (call.superseded and call.superseded()):
+            outcome = run(_late_outcome(sending, one, _LATE_WAIT))
+            if isinstance(outcome, Reply):
+                sending.state.write_patience.answered(client.clock.now() - outcome.sent - sending.runtime.stalled)
+                on_success(outcome)
+            if outcome != "pending":
+                return
+    finally:
+        one.close(sending.lanes)

@@ -1,0 +1,112 @@
+"""Encodes a call as a request, and decodes a response as its reply."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from .._config.endpoint import Endpoint
+from .._runtime.core import lock
+from .._runtime.failures import NetworkError, ProxyError, is_interruption
+from ..errors import InvalidArgumentError, LeaseholdError
+from .call import Call, Reply
+from .http import Response
+from .state import ClientState
+
+_JSON = json.JSONEncoder(allow_nan=False)
+_ATTEMPT_MAX = 65535
+_REDIRECTS = (301, 302, 303, 307, 308)
+
+
+def reply_of(
+    client: ClientState, call: Call, endpoint: Endpoint, response: Response, sent: float, earlier: bool
+) -> Reply:
+    """`earlier`: another attempt may have been executed."""
+    status, headers, content = response
+    reply = Reply(status, headers, _decode(call, status, headers, content), sent, earlier)
+    if status in (401, 403) and reply.code not in ("UNAUTHENTICATED", "FORBIDDEN"):  # A proxy's own `code`.
+        reply.body["detail"] = f"{endpoint.url}: {_foreign_response(status, headers)}"
+    if reply.code == "ROUTE_NOT_FOUND" and endpoint.prefix:
+        reply.body["detail"] = (
+            f"{endpoint.url}: the member has no route for this request. Members have no path prefix, so remove "
+            f"{endpoint.prefix} from the endpoint, or make the proxy strip it without decoding %2F"
+        )
+    if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
+        call.maybe_executed = False
+    cluster_id = reply.body.get("clusterId")
+    if cluster_id is not None and cluster_id != client.cluster_id:
+        with lock():
+            client.cluster_id = client.cluster_id or cluster_id
+        if cluster_id != client.cluster_id:
+            detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {client.cluster_id}"
+            raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
+    return reply
+
+
+def encode_request(client: ClientState, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
+    fields = call.body or {}
+    if call.optional_fields is not None:
+        fields = {**fields, **call.optional_fields()}
+    fields = {name: value for name, value in fields.items() if value is not None or call.keeps_none}
+    try:
+        body = b"" if call.body is None else _JSON.encode(fields).encode()
+    except (TypeError, ValueError) as error:
+        if is_interruption(error):
+            raise
+        raise InvalidArgumentError(f"an argument is not text or a finite number: {error}") from None
+    credential = client.secrets.credential
+    headers = {
+        "Host": endpoint.authority,
+        "Accept": "application/json",
+        "Content-Type": body and "application/json",
+        "Content-Length": call.method != "GET" and str(len(body)),
+        "Authorization": credential and f"Bearer {credential}",
+        "Leasehold-Client": client.name,
+        # Another cluster may have issued the same fencing token to someone else.
+        "Leasehold-Cluster-Id": client.cluster_id,
+        "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
+        "Leasehold-Remaining-Ms": max(1, min(10_000, int(remaining * 1000))),
+        **call.headers,
+    }
+    head = "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
+    return f"{call.method} {endpoint.prefix}{call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
+
+
+def _decode(call: Call, status: int, headers: dict[str, str], content: bytes) -> dict[str, Any]:
+    """Parses a body. A response that no member would send, such as a proxy's error page, counts as no response."""
+    if status == 304 and "If-None-Match" in call.headers:
+        return {}
+    try:
+        body = json.loads(content)
+    except (ValueError, RecursionError) as error:
+        if is_interruption(error):
+            raise
+        body = None
+    if isinstance(body, dict):
+        if status >= 400 and isinstance(body.get("code"), str):
+            return body
+        if status == 202 and isinstance(body.get("token"), int) and isinstance(body.get("claimWithinMs"), int):
+            return body
+        if status == 200 and all(isinstance(body.get(name), int) for name in call.expect):
+            return body
+    raise (ProxyError if status in (*_REDIRECTS, 401, 403) else NetworkError)(_foreign_response(status, headers))
+
+
+def _foreign_response(status: int, headers: dict[str, str]) -> str:
+    """Describes a response that no member would send."""
+    detail = f"the response with status {status} is not from a Leasehold member"
+    if status in _REDIRECTS:
+        # The userinfo and the query of a login page's URL may contain secrets.
+        location = re.split(r"[?#;]", re.sub(r"//[^/]*@", "//", headers.get("location", "")))[0]
+        target = f" to {re.sub(r'[^!-~]', '?', location):.200}" if location else ""
+        return (
+            f"{detail}: a proxy redirected the request{target}, and the client follows no redirect; "
+            "use the final URL as the endpoint, or exempt the API from the proxy's login"
+        )
+    if status in (401, 403):
+        return (
+            f"{detail}: a proxy {'requires its own authentication' if status == 401 else 'denied the request'}; "
+            "allow this client and its Authorization header at the proxy, or use a member's URL as the endpoint"
+        )
+    return f"{detail}: check the endpoint's address and path prefix" if status == 404 else detail

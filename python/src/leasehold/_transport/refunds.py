@@ -1,0 +1,109 @@
+"""Runs the refunds of abandoned takes in a thread, so that a timeout or a cancellation does not wait for the cluster.
+
+Invariant: the thread runs while there are jobs. A job that fails is repeated, so it must be idempotent.
+"""
+
+from __future__ import annotations
+
+import atexit
+import math
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from .._config.checks import log
+from .._runtime.core import Runtime, Wakeup, lock, run
+from ..errors import LeaseholdError
+
+Job = Callable[[], Coroutine[Any, Any, None]]
+
+_JOBS_MAX = 65536
+_AGE_MAX = 300.0  # Half of the time for which the cluster remembers a take or a settle.
+_PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
+_FLUSH_MAX = 2.0
+
+
+class Refunds:
+    """Belongs to one client in one process."""
+
+    def __init__(self, members: int) -> None:
+        self._members, self._pid = members, os.getpid()
+        self._jobs: deque[tuple[float, str, Job]] = deque()
+        self._wakeup: Wakeup | None = None
+        """Set while the thread runs."""
+        self._flushed_at = math.inf
+
+    @property
+    def busy(self) -> bool:
+        return self._wakeup is not None
+
+    def add(self, what: str, job: Job) -> None:
+        with lock():
+            if len(self._jobs) >= _JOBS_MAX:
+                return _warn(what, "too many refunds are pending")
+            self._jobs.append((time.monotonic(), what, job))
+            if self._wakeup is not None:
+                return None
+            wakeup = self._wakeup = Wakeup()
+            _working.add(self)
+        try:
+            threading.Thread(target=self._work, args=(wakeup,), name="leasehold-refunds", daemon=True).start()
+        except RuntimeError as error:
+            self._wakeup = None
+            _working.discard(self)
+            _warn(what, error)
+
+    async def flush(self, runtime: Runtime) -> None:
+        """Waits briefly for the jobs. From now on, they are dropped after that time, or once all members fail."""
+        self._flushed_at = time.monotonic()
+        if wakeup := self._wakeup:
+            wakeup.set()
+        while self._wakeup is not None and time.monotonic() < self._flushed_at + _FLUSH_MAX:
+            await runtime.sleep(0.005)
+
+    def flush_at_exit(self) -> None:
+        if self._pid == os.getpid():
+            run(self.flush(Runtime()))
+
+    def _work(self, wakeup: Wakeup) -> None:
+        pause, last_tries = _PAUSE_MIN, self._members
+        while self._pid == os.getpid():  # Greenlets survive a fork.
+            with lock():
+                if not self._jobs:
+                    _working.discard(self)
+                    self._wakeup = None
+                    return
+                added, what, job = self._jobs.popleft()
+            flushing = self._flushed_at < math.inf
+            until = min(added + _AGE_MAX, max(added, self._flushed_at) + _FLUSH_MAX)
+            try:
+                if last_tries > 0 and time.monotonic() < until:
+                    run(job())
+                    pause, last_tries = _PAUSE_MIN, self._members
+                else:
+                    _warn(what, "the cluster did not respond in time")
+            except Exception as error:
+                if not isinstance(error, LeaseholdError) or not error.retryable:
+                    _warn(what, error)
+                    continue
+                self._jobs.append((added, what, job))
+                last_tries -= flushing
+                if self._flushed_at == math.inf:
+                    run(wakeup.wait(pause))
+                    pause = min(_PAUSE_MAX, 2 * pause)
+
+
+_working: set[Refunds] = set()
+
+
+@atexit.register  # Once: `atexit.unregister` leaves a slot behind, which every later call scans.
+def _flush_at_exit() -> None:
+    for refunds in list(_working):
+        refunds.flush_at_exit()
+
+
+def _warn(what: str, reason: object) -> None:
+    log.warning("an abandoned take from %s may stay charged: %s", what, reason)

@@ -1,0 +1,152 @@
+"""The retry loop: failover between members, and retries with backoff within the budget and the timeout."""
+
+from __future__ import annotations
+
+import os
+import time
+import weakref
+
+from .._config.checks import log
+from .._config.endpoint import Endpoint
+from .._runtime.core import Runtime
+from .._runtime.stalls import StallMeter
+from ..errors import LeaseholdError
+from .attempt import send_attempt
+from .backoff import backoff_max, jitter
+from .call import OUTAGE, Call, Reply
+from .late_responses import late_success
+from .sending import Sending, Wait
+from .state import ClientState, ProcessState
+
+REDIALS_MAX = 2  # The immediate retries after a member has stopped. One endpoint may lead to several members.
+_WARNING_INTERVAL = 60.0
+_FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
+
+
+async def send(client: ClientState, call: Call, timeout: float, cleanup: bool, wait: Wait | None) -> Reply:
+    """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
+    state = client.state
+    runtime, lanes = Runtime() if call.background else state.runtime, state.lanes
+    lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
+    meter = StallMeter(runtime, call.expires, call.superseded)
+    sending = Sending(client, state, call, meter, lanes, lane, runtime.wakeup(), meter.now() + timeout, wait)
+    if call.abort is not None:
+        call.abort.interrupt = weakref.WeakMethod(sending.interrupt)
+    try:
+        reply = await _retry(sending, cleanup)
+        if sending.unanswered:  # Each attempt has released everything else.
+            sending.close()
+    except BaseException as error:
+        sending.close()
+        if call.maybe_executed and isinstance(error, LeaseholdError):
+            error.executed = "unknown"
+        if sending.unanswered and isinstance(error, LeaseholdError):
+            state.write_patience.timed_out(meter.now() - (sending.deadline - timeout))
+        raise
+    if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
+        state.write_patience.answered(client.clock.now() - reply.sent - meter.stalled)
+    return reply
+
+
+async def _retry(sending: Sending, cleanup: bool) -> Reply:
+    client, state, call, started = sending.client, sending.state, sending.call, sending.runtime.now()
+    connections = state.connections
+    failed: dict[Endpoint, str] = {}
+    attempt = backoffs = redials = 0
+    refusal: LeaseholdError | None = None
+    last_response, any_timed_out = "", False
+    while True:
+        await sending.admit()
+        call.check_not_aborted()
+        # While a drain closes the client, `renew_for` still covers the work that is stopping.
+        if not cleanup and (client.disconnected or not (call.renewal and call.background)):
+            client.check_open()
+        if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
+            raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
+        any_timed_out = any_timed_out or sending.timed_out
+        attempt, sending.timed_out = attempt + 1, False
+        endpoint, credential = connections.endpoints[0], client.secrets.credential
+        patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(connections.endpoints), 4))
+        attempted_at = time.monotonic()
+        write_patience = state.write_patience.seconds if call.logged else 0.0
+        if call.on_late_success is not None and not any_timed_out and sending.lanes.late.has_room:
+            # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.
+            write_patience = min(write_patience, (call.expires - attempted_at) / 3)
+        patience = max(patience, write_patience)
+        try:
+            reply = await send_attempt(sending, endpoint, attempt, patience)
+            if reply.status == 401 and attempt == 1:
+                await client.secrets.refresh(sending.runtime, patience, force=True)
+                if client.secrets.credential != credential:
+                    continue
+            if call.optional_fields is not None and reply.code == "INVALID_ARGUMENT":
+                call.optional_fields = None
+                continue
+            if reply.status == 401:
+                reply.body["retryable"] = client.secrets.rejection_is_retryable()
+            elif reply.status < 500:
+                client.secrets.accepted()
+            if (reply.status < 500 and reply.code != "WRONG_CLUSTER") or reply.code in call.final:
+                state.budget.earn()
+                if call.observer is not None:
+                    call.observer.answered()
+                return reply
+            error = reply.error()
+            last_response = f"{endpoint.url} last responded with {error}"
+        except LeaseholdError as failure:
+            call.check_not_aborted()  # The member is not at fault.
+            error = failure
+            if last_response and error.code == "UNREACHABLE":  # The member that is down may not be the cause.
+                error.args = (f"{error}; {last_response}",)
+            if error.code == "UNREACHABLE" and sending.proxy_error not in str(error):
+                error.args = (f"{error}; {sending.proxy_error}",)
+        if late := await late_success(sending):
+            return late
+        if error.code in _FAILOVER:
+            failed[endpoint] = error.code
+            if not sending.handshake_cut_short:
+                connections.fail_over(endpoint, stopping=error.code == "SHUTTING_DOWN")
+            elif connections.answered_at[endpoint] < attempted_at:
+                connections.demote(endpoint)
+        # An attempt that the deadline cuts short is no sign of an outage, on which the caller may fail open.
+        if refusal is not None and sending.timed_out and sending.runtime.now() >= sending.deadline:
+            error = refusal
+        refusal = error if error.code in ("LIMIT_REACHED", "OVERLOADED") else None
+        if call.observer is not None:
+            call.observer.failed(error, attempted_at if sending.timed_out else time.monotonic())
+        some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(connections.endpoints)
+        assumed = "Leasehold-Cluster-Id" in call.headers  # The caller has only guessed the cluster.
+        retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours and not assumed)
+        if not retry or (call.maybe_executed and not call.repeatable and not sending.repeats):
+            raise error
+        # Trying each member once is free and immediate. Anything more is a retry.
+        delay = 0.0
+        if error.code not in _FAILOVER or connections.endpoints[0] in failed:
+            stopped = error.code == "SHUTTING_DOWN" or sending.repeats
+            if stopped and redials < REDIALS_MAX:
+                redials += 1
+            else:
+                backoffs += 1
+                # The hint of a member that is stopping does not apply to the next one.
+                hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
+                delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent))
+        # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
+        free = delay == 0 or call.persistent or sending.timed_out
+        if not free:
+            left, outage = sending.deadline - sending.runtime.now(), error.code in OUTAGE - {"OUTCOME_UNKNOWN"}
+            delay, sending.retried_at = state.budget.pay(delay, left, sending.retried_at, outage)
+        if sending.runtime.now() + delay >= sending.deadline:
+            raise error
+        if sending.wait is not None and sending.runtime.now() - started >= min(client.timeout, _WARNING_INTERVAL):
+            _warn_of_outage(state, call, error)
+        if delay > 0:  # On a busy event loop, even a sleep of no time is slow.
+            await sending.runtime.sleep(delay)
+
+
+def _warn_of_outage(state: ProcessState, call: Call, error: LeaseholdError) -> None:
+    """A long wait raises nothing, so a wrong endpoint would otherwise look like a busy lease."""
+    now = time.monotonic()
+    why = "until its wait ends" if call.observer is None else call.observer.why_waiting()
+    if why is not None and now - state.warned_at >= _WARNING_INTERVAL:
+        state.warned_at = now
+        log.warning("%s %s keeps failing, and is retried %s: %s", call.method, call.path, why, error)

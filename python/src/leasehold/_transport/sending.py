@@ -1,0 +1,117 @@
+"""The state of a call while it is being sent."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass, field
+
+from .._config.endpoint import Endpoint
+from .._runtime.core import Wakeup
+from .._runtime.stalls import StallMeter
+from ..errors import LeaseholdError
+from .call import Call
+from .http import Connection
+from .lanes import Lane, Lanes
+from .state import ClientState, ProcessState
+
+
+@dataclass
+class Unanswered:
+    """An attempt that has timed out. The cluster may only be slow, and then the next attempt is no faster."""
+
+    connection: Connection
+    endpoint: Endpoint
+    sent: float
+    place: Wakeup
+    """Its place in the lane for late responses."""
+    in_thread: bool = False
+    """A thread reads and closes the connection, instead of the call."""
+
+    def close(self, lanes: Lanes) -> None:
+        self.connection.close()
+        lanes.late.leave(self.place)
+
+
+@dataclass
+class Wait:
+    """A call that waits at the member, which answers each poll in time to show that it is not frozen."""
+
+    waiter: Wakeup
+    end: float
+    polled: bool = False
+
+
+@dataclass
+class Sending:
+    """What one `send` holds. Its methods are idempotent."""
+
+    client: ClientState
+    state: ProcessState
+    call: Call
+    runtime: StallMeter
+    lanes: Lanes
+    lane: Lane
+    caller: Wakeup
+    deadline: float
+    """On the clock of `runtime`, like every timeout of an attempt."""
+    wait: Wait | None
+    connection: Connection | None = None
+    unanswered: list[Unanswered] = field(default_factory=list)
+    timed_out: bool = False
+    """The last attempt got no response in time."""
+    connected: bool = False
+    """An attempt has opened a connection."""
+    handshake_cut_short: bool = False
+    """The deadline has passed during a `separate_handshake`, so the member may only be far away."""
+    retried_at: float | None = None
+    """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
+    cuts: int = 0
+    """The attempts whose connection closed before the response."""
+    proxy_error: str = ""
+    """The latest redirect or rejection by a proxy, which an attempt that fails later must not hide."""
+
+    @property
+    def repeats(self) -> bool:
+        """Whether `repeats_if_cut` allows another attempt."""
+        return 0 < self.cuts <= self.call.repeats_if_cut
+
+    async def admit(self) -> None:
+        """Waits for room in the call's lane. While members answer the calls ahead, the time does not count."""
+        lanes, wait, queued_at = self.lanes, self.wait, time.monotonic()
+        if wait is not None:
+            if wait.waiter in lanes.waiting.admitted:
+                self.lane = lanes.waiting
+                return
+            self.lane = lanes.rotating if wait.polled and queued_at < wait.end else lanes.joining
+        lane, deadline = self.lane, self.deadline
+        lane.enter(self.caller)
+        while True:
+            self.deadline = min(self.call.not_after, deadline + max(0.0, lane.answered_at - queued_at))
+            if self.caller in lane.admitted:
+                return
+            if (left := self.deadline - self.runtime.now()) <= 0:
+                code = "OVERLOADED" if self.deadline == self.call.not_after else "UNREACHABLE"
+                detail = f"all {lane.size} of this client's connections for such requests are waiting for a response"
+                raise LeaseholdError(code, detail, retryable=True)
+            self.call.check_not_aborted()
+            await self.runtime.wait(self.caller, left)
+
+    def interrupt(self) -> None:
+        """Wakes the call where it waits now, from any thread."""
+        self.caller.set()
+        if (connection := self.connection) is not None:
+            connection.shut_down()
+
+    def end_attempt(self) -> None:
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
+        self.lane.leave(self.caller)
+
+    def close(self) -> None:
+        self.end_attempt()
+        for one in self.own_unanswered():
+            one.close(self.lanes)
+
+    def own_unanswered(self) -> list[Unanswered]:
+        return [one for one in self.unanswered if not one.in_thread]

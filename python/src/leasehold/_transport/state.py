@@ -1,0 +1,133 @@
+"""What a client knows and holds. A forked child shares none of its connections, queues or budgets."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+from collections import OrderedDict, deque
+from collections.abc import Callable
+
+from .._config.endpoint import Endpoint
+from .._config.secrets import Secrets
+from .._runtime.clock import Clock
+from .._runtime.core import Runtime, lock
+from ..errors import closed_error
+from .activity import Activity
+from .backoff import RetryBudget
+from .call import Call
+from .connections import Connections
+from .lanes import Lanes
+from .refunds import Refunds
+from .sequences import Sequences, sequences_of
+
+CLEANUPS_MAX = 4096
+_PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
+PATIENCE_MAX = 10.0
+
+
+class WritePatience:
+    """How long a logged call waits for a member. It follows how long the last one took."""
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+
+    def answered(self, took: float) -> None:
+        self.seconds = min(PATIENCE_MAX, _PATIENCE_FACTOR * max(0.0, took))
+
+    def timed_out(self, waited: float) -> None:
+        self.seconds = min(PATIENCE_MAX, max(self.seconds, _PATIENCE_FACTOR * waited))
+
+
+class ProcessState:
+    """What a forked child must not share with its parent."""
+
+    def __init__(self, runtime: Runtime, endpoints: list[Endpoint]) -> None:
+        self.pid = os.getpid()
+        self.runtime = runtime
+        self.lanes = Lanes()
+        self.connections = Connections(endpoints, self.lanes)
+        self.cleanups: deque[Call] = deque(maxlen=CLEANUPS_MAX)
+        self.activity = Activity()
+        self.refunds = Refunds(len(endpoints))
+        self.budget = RetryBudget()
+        self.write_patience = WritePatience()
+        self.warned_at = -math.inf
+
+
+class ClientState:
+    def __init__(
+        self,
+        new_runtime: Callable[[], Runtime],
+        endpoints: list[Endpoint],
+        secrets: Secrets,
+        server_name: str | None,
+        name: str | None,
+        holder: str | None,
+        timeout: float,
+        clock: Clock,
+        record_error_messages: bool,
+    ) -> None:
+        self._new_runtime, self.endpoints, self.secrets = new_runtime, endpoints, secrets
+        self.server_name, self.name, self._holder = server_name, name, holder
+        self.timeout, self.clock, self.record_error_messages = timeout, clock, record_error_messages
+        self._process = ProcessState(new_runtime(), endpoints)
+        self.cluster_id: str | None = None
+        # Sequences are scoped to the principal, which is the name unless there is a credential.
+        self._identity = frozenset(endpoint.url for endpoint in endpoints), None if secrets.authenticates else name
+        self.disconnected = False
+        self.counted: dict[tuple[str, ...], bool] = {}
+        """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
+        self.fails_open: OrderedDict[str, bool] = OrderedDict()
+        """Whether a quota's `whenUnavailable` was "allow" at its last take. The least recently used come first."""
+        self.warned_jobs: set[tuple[str, str]] = set()
+        """The name and topic of each warning that `run_once` logs only once."""
+
+    @property
+    def state(self) -> ProcessState:
+        if (process := self._process).pid == os.getpid():
+            return process
+        with lock():
+            if self._process.pid != os.getpid():
+                self._process = ProcessState(self._new_runtime(), self.endpoints)
+            return self._process
+
+    @property
+    def runtime(self) -> Runtime:
+        return self.state.runtime
+
+    @property
+    def lanes(self) -> Lanes:
+        return self.state.lanes
+
+    @property
+    def activity(self) -> Activity:
+        return self.state.activity
+
+    @property
+    def refunds(self) -> Refunds:
+        return self.state.refunds
+
+    @property
+    def sequences(self) -> Sequences:
+        return sequences_of(self._identity)
+
+    @property
+    def write_patience(self) -> float:
+        return self.state.write_patience.seconds
+
+    @property
+    def connect_patience(self) -> float:
+        return self.state.connections.patience
+
+    @property
+    def holder(self) -> str:
+        return self._holder or f"{socket.gethostname()}:{os.getpid()}"
+
+    @property
+    def closed(self) -> bool:
+        return self.disconnected or self.activity.closing
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise closed_error()

@@ -1,0 +1,90 @@
+"""The ways to send a call: with retries, as a long poll, or as a cleanup that outlives its caller."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Hashable
+
+from .._runtime.core import Runtime, lock
+from ..errors import LeaseholdError
+from .call import Call, Reply
+from .retries import send
+from .sending import Wait
+from .state import CLEANUPS_MAX, ClientState
+
+CLEANUP_TIMEOUT = 2.0
+
+
+class Transport(ClientState):
+    async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
+        """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
+        return await send(self, call, self.timeout if timeout is None else timeout, cleanup, None)
+
+    async def wait(self, call: Call, wait_end: float, target: Hashable, timeout: float | None = None) -> Reply:
+        """Long-polls an acquire or a take until `wait_end`, a `time.monotonic()` that may be infinite.
+
+        The call needs a request ID. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
+        Calls with an equal `target` must be served in order of arrival. Returns STILL_WAITING only after `wait_end`.
+        """
+        lanes, wait = self.state.lanes, Wait(self.runtime.wakeup(), wait_end)
+        call.persistent, timeout = True, self.timeout if timeout is None else timeout
+        if call.abort is not None:
+            call.abort.waiter = wait.waiter
+        try:
+            try:
+                lanes.add_waiter(wait.waiter, target)
+                while not lanes.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
+                    call.check_not_aborted()
+                    await wait.waiter.wait(wait_end - time.monotonic())
+                while True:
+                    reply = await send(self, call, max(0.0, wait_end - time.monotonic()) + timeout, False, wait)
+                    if reply.code != "STILL_WAITING" or time.monotonic() >= wait_end:
+                        return reply
+                    wait.polled = True
+            finally:
+                lanes.remove_waiter(wait.waiter, target)
+        except BaseException:
+            lanes.remove_waiter(wait.waiter, target)  # A signal handler may have interrupted the first.
+            raise
+
+    async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
+        """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
+
+        async def send_once(timeout: float) -> Reply | LeaseholdError:
+            try:
+                reply = await self.send(call, timeout, cleanup=True)
+            except LeaseholdError as error:
+                if error.retryable:
+                    self.state.cleanups.append(call)
+                return error
+            if reply.code is None and call.on_success is not None:
+                call.on_success()
+            return reply
+
+        return await (Runtime() if call.background else self.runtime).complete(send_once, timeout, CLEANUP_TIMEOUT)
+
+    async def flush(self, limit: int = CLEANUPS_MAX, background: bool = False) -> None:
+        """Repeats the cleanups that failed, until one fails again."""
+        cleanups = self.state.cleanups
+        for _ in range(limit):
+            with lock():
+                call = cleanups.popleft() if cleanups else None
+            if call is None:
+                return
+            call.background = background
+            if isinstance(await self.clean_up(call), LeaseholdError):
+                return
+
+    async def close(self) -> None:
+        try:
+            await self.runtime.close()
+            await self.flush()
+            await self.refunds.flush(self.runtime)
+        finally:
+            self.disconnect()
+
+    def disconnect(self) -> None:
+        """The last step of closing. From now on, only cleanups are sent."""
+        with lock():
+            self.disconnected = True
+            self.state.connections.close()
