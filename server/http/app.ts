@@ -22,6 +22,7 @@ import { endRequestMemory, RequestMemory } from './connection/request-memory.js'
 import { registerWebSockets, sessionRoute } from './connection/websocket.js'
 import type { App, Context, HttpInfo } from './context.js'
 import { PendingRequests } from './dispatch/pending-requests.js'
+import { type JsonSessions, jsonSessionRoute } from './json-session/route.js'
 import { HTTP_LIMITS, type HttpLimits } from './limits.js'
 import { RequestSpan, readRequestHeaders, sendProblem, shedEarly } from './observability/request-span.js'
 import { RequestTracker } from './observability/request-tracker.js'
@@ -111,6 +112,8 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   addLifecycleHooks(app, context, connections, options)
   addErrorHandlers(app, context, table)
   const document = describeRoutes(app, context)
+  // Before `sessionRoute`, whose hook waits for the sessions that this one closes.
+  addDrainHook(app, context, jsonSessionRoute(app, context, connections))
   sessionRoute(app, context)
   leaseRoutes(app, context)
   jobRoutes(app, context)
@@ -267,17 +270,22 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
     tracker.end(request, reply.statusCode)
     done()
   })
-  app.addHook('preClose', async () => {
-    intake.drain()
-    context.sessions.drain()
-    context.pending.drain()
-    await waitForInFlight(context)
-    context.pending.close()
-    context.sessions.close()
-  })
   app.addHook('onClose', async () => {
     intake.close()
     context.authenticator.close()
+  })
+}
+
+function addDrainHook(app: App, context: Context, jsonSessions: JsonSessions): void {
+  app.addHook('preClose', async () => {
+    context.intake.drain()
+    context.sessions.drain()
+    jsonSessions.drain()
+    context.pending.drain()
+    await waitForInFlight(context)
+    context.pending.close()
+    jsonSessions.close()
+    context.sessions.close()
   })
 }
 

@@ -14,6 +14,8 @@ export const HTTP_LIMITS = {
   requestIdBytesMax: 128,
   bodyBytesMax: LIMITS.httpBodyBytesMax,
   bodyDepthMax: 5,
+  /** A larger request in a JSON session is left to HTTP. */
+  sessionRequestBytesMax: 16_384,
 
   // Slow and idle clients
   headersMs: 10_000,

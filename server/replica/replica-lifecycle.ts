@@ -136,7 +136,7 @@ export class ReplicaLifecycle implements Replica {
   get status(): MemberStatus {
     return {
       ...this.#log.status,
-      clusterId: this.#store.recovered.identity.clusterId,
+      clusterId: this.clusterId,
       memberId: this.#deps.memberId,
       self: this.#deps.self,
       appliedIndex: this.#applier.appliedIndex,
@@ -147,6 +147,10 @@ export class ReplicaLifecycle implements Replica {
       leases: this.state.leaseCount,
       waiters: this.state.waiterCount,
     }
+  }
+
+  get clusterId(): string {
+    return this.#store.recovered.identity.clusterId
   }
 
   get ready(): boolean {

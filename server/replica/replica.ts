@@ -78,6 +78,8 @@ export type UnreadyCause =
 
 export interface Replica {
   readonly status: MemberStatus
+  /** Cheaper than `status`. */
+  readonly clusterId: string
   /** Connected clients should stay. Unlike `unreadyCause`, it tolerates a short election and a pending promotion. */
   readonly ready: boolean
   /** Null if new clients should be sent here. */

@@ -5,7 +5,7 @@
 import type { ServerResponse } from 'node:http'
 import websocket from '@fastify/websocket'
 import { LIMITS, negotiateRevision, ProtocolError, REVISION_HEADER } from '@leasehold/protocol'
-import type { FastifyRequest } from 'fastify'
+import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
 import { Pinger } from '../../session/index.js'
 import type { App, Context } from '../context.js'
@@ -16,6 +16,13 @@ import { interceptUpgrades } from './other-upgrades.js'
 import { endRequestMemory } from './request-memory.js'
 import { SessionSocket } from './session-socket.js'
 import { UpgradeQueue } from './upgrade-queue.js'
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** The route accepts a WebSocket upgrade. */
+    isWebSocket?: boolean
+  }
+}
 
 /** Call before adding other hooks. Otherwise the connection stays open when one of them rejects a handshake. */
 export async function registerWebSockets(app: App, context: Context, connections: ConnectionLimit): Promise<void> {
@@ -35,31 +42,35 @@ const unusedResponses = new WeakMap<FastifyRequest, ServerResponse>()
 export function sessionRoute(app: App, context: Context): void {
   const pinger = new Pinger(context.clock, context.limits)
   app.addHook('preClose', () => pinger.close(context.limits.graceMs))
-  app.addHook('onRequest', async (request, reply) => {
-    if (!request.ws) return
-    checkHandshake(request)
-    unusedResponses.set(request, reply.raw)
+  app.addHook('onRequest', (request, reply, done) => {
+    if (request.ws) {
+      checkHandshake(request)
+      unusedResponses.set(request, reply.raw)
+    }
+    done()
   })
   app.route({
     method: 'GET',
     url: '/v1/session',
     exposeHeadRoute: false,
-    config: { ignoresAccept: true, needs: 'principal', authInHandshake: true },
+    config: { ignoresAccept: true, needs: 'principal', authInHandshake: true, isWebSocket: true },
     schema: { hide: true },
-    handler: (request, reply) => {
-      reply.header('upgrade', 'websocket')
-      sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade')
-    },
+    handler: requireUpgrade,
     wsHandler: (socket, request) => attach(context, socket, request, pinger),
   })
+}
+
+export function requireUpgrade(request: FastifyRequest, reply: FastifyReply): void {
+  reply.header('upgrade', 'websocket')
+  sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade')
 }
 
 const WEBSOCKET_KEY = /^[A-Za-z0-9+/]{22}==$/
 
 /** Validates the handshake before `ws` does, to respond with a problem document. Throws INVALID_ARGUMENT. */
 function checkHandshake(request: FastifyRequest): void {
-  const { url } = request.routeOptions
-  if (url !== undefined && url !== '/v1/session')
+  const { url, config } = request.routeOptions
+  if (url !== undefined && config.isWebSocket !== true)
     throw new ProtocolError('INVALID_ARGUMENT', 'only /v1/session is a WebSocket')
   const version = Number(request.headers['sec-websocket-version'])
   if (version !== 13 && version !== 8) throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Version: must be 13')
@@ -73,18 +84,18 @@ function onSocketError({ telemetry }: Context, socket: WebSocket, { message }: E
 }
 
 /** The plugin's error listener and the unused response would keep the upgrade request for as long as the session. */
-function releaseRequest(socket: WebSocket, request: FastifyRequest): void {
+export function takeOverSocket(context: Context, socket: WebSocket, request: FastifyRequest): void {
   unusedResponses.get(request)?.detachSocket(request.raw.socket)
   socket.removeAllListeners('error')
-  request.charge?.account.disown()
+  socket.on('error', (error) => onSocketError(context, socket, error))
+  socket.binaryType = 'nodebuffer'
   endRequestMemory(request)
 }
 
 function attach(context: Context, socket: WebSocket, request: FastifyRequest, pinger: Pinger): void {
-  releaseRequest(socket, request)
-  socket.on('error', (error) => onSocketError(context, socket, error))
+  request.charge?.account.disown()
+  takeOverSocket(context, socket, request)
   const caller = callerOf(context, request)
-  socket.binaryType = 'nodebuffer'
   const handle = context.sessions.accept(
     new SessionSocket(socket, request.raw.socket, () => handle?.drained()),
     (credential, name) => context.authenticator.identify(caller, credential, name),

@@ -5,22 +5,15 @@
 
 import {
   CHANGED,
-  type ClientCommand,
   type CommandOperation,
   checkCommand,
   checkIdempotencyKey,
-  ERRORS,
-  errorOfWire,
-  FAILURE,
-  HELD,
   LIMITS,
-  LOST,
   mayWait,
   OFFERED,
   OK,
   OP,
   ProtocolError,
-  parseSequence,
   type RequestToken,
   SEQUENCE_FORMAT,
 } from '@leasehold/protocol'
@@ -31,30 +24,19 @@ import { checkClusterId } from '../request/cluster-id.js'
 import { type RouteReply, sendBody } from '../request/content-negotiation.js'
 import { parseInteger } from '../request/load-shedding-headers.js'
 import { etagOf } from '../request/preconditions.js'
-import type { ProblemExtra } from '../request/problem.js'
+import type { Rejection } from '../request/problem.js'
 import { requireSequenceFormat } from '../request/sequence.js'
 import type { SchemaOf } from '../schemas/bodies.js'
+import { requestTokenOf } from './request-identity.js'
 import type { CommandResult, Operation, Requester } from './request-types.js'
-import { type CommandOf, type ResultNames, type ResultOp, resultBody } from './result-bodies.js'
+import { type CommandOf, failureOf, type ResultNames, type ResultOp, rejectionOf, resultBody } from './result-bodies.js'
 
 /** The reply of a route that declares the response of this operation. */
 type ResultReply<Op extends ResultOp> = RouteReply<SchemaOf<ResultNames[Op]>>
 
 /** The token that Idempotency-Key or Leasehold-Sequence gives, or null. Throws ProtocolError INVALID_ARGUMENT. */
-export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
-  const header = request.headers['idempotency-key']
-  const sequence = request.headers['leasehold-sequence']
-  if (header === undefined && sequence === undefined) return null
-  const knownMs = context.replica.status.clusterMs
-  // No version accepts a key with a space, so this one fails a request whose sequence is removed or ignored.
-  if (sequence !== undefined && (header === undefined || header === `sequence ${sequence}`))
-    return { ...parseSequence(String(sequence)), knownMs }
-  if (sequence !== undefined)
-    throw new ProtocolError(
-      'INVALID_ARGUMENT',
-      'Idempotency-Key: beside Leasehold-Sequence, it must be "sequence ID:NUMBER:LOWEST" with the same value, or absent',
-    )
-  return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
+export function parseRequestToken(context: Context, { headers, span }: FastifyRequest): RequestToken | null {
+  return requestTokenOf(context, span.principal, headers['idempotency-key'], headers['leasehold-sequence'])
 }
 
 /** The Leasehold-Poll-Ms header of an acquire or a take, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
@@ -94,10 +76,13 @@ export async function dispatch(context: Context, request: FastifyRequest, operat
   return result
 }
 
+export function sendRejection(request: FastifyRequest, reply: FastifyReply, rejection: Rejection): FastifyReply {
+  return sendProblem(request, reply, rejection.code, rejection.detail, rejection.extra, rejection.retryAfterMs)
+}
+
 /** Responds to a failed result whose fields are the usual detail and retry delay. */
 export function sendFailure(request: FastifyRequest, reply: FastifyReply, result: CommandResult): FastifyReply {
-  const { detail, retryAfterMs } = FAILURE.decode(result.fields)
-  return sendProblem(request, reply, errorOfWire(result.code), detail, {}, retryAfterMs)
+  return sendRejection(request, reply, failureOf(result))
 }
 
 /** Validates `values` as the operation declares, submits the command, and responds with its result. */
@@ -132,24 +117,7 @@ export async function submitCommand<Op extends ResultOp>(
     sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(context, command, result))
     return reply
   }
-  const error = errorOfWire(code)
-  if (error === 'LEASE_HELD') {
-    const { job, ...held } = HELD.decode(fields)
-    return sendProblem(
-      request,
-      reply,
-      error,
-      heldDetail(command, held.holder),
-      job === undefined ? held : { ...held, job },
-    )
-  }
-  if (error === 'LEASE_LOST') {
-    const help =
-      command.op === OP.workerCheckIn ? 'See the reason field. Join again, without a token.' : ERRORS[error].help
-    // The other loss reasons arise only in the client.
-    return sendProblem(request, reply, error, help, LOST.decode(fields) as ProblemExtra)
-  }
-  return sendFailure(request, reply, result)
+  return sendRejection(request, reply, rejectionOf(command, result))
 }
 
 export function requesterOf(request: FastifyRequest): Requester {
@@ -167,11 +135,4 @@ export function requesterOf(request: FastifyRequest): Requester {
       return () => socket.off('close', listener)
     },
   }
-}
-
-function heldDetail(command: ClientCommand, holder: string): string {
-  if (command.op === OP.workerJoin)
-    return `worker ${command.worker} is held by ${holder}: check in with its fencing token, or join under another id`
-  if (command.op !== OP.acquire || command.slots === undefined) return `held by ${holder}`
-  return `all slots are taken, a holder's slots is smaller, or a waiter is ahead; one slot is held by ${holder}`
 }

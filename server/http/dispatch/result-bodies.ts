@@ -1,10 +1,15 @@
-/** The response bodies of commands that succeeded. */
+/** The response bodies of commands. */
 
 import {
   CHANGED,
   type ClientCommand,
+  ERRORS,
+  errorOfWire,
+  FAILURE,
   GRANTED,
   HANDED_OVER,
+  HELD,
+  LOST,
   OFFER,
   OFFERED,
   OP,
@@ -18,8 +23,10 @@ import {
 } from '@leasehold/protocol'
 import { withKeptAllowances } from '../../replica/index.js'
 import type { Context } from '../context.js'
+import type { ProblemExtra, Rejection } from '../request/problem.js'
 import type { Body } from '../schemas/bodies.js'
 import { policyBody, shardBody } from './pool-responses.js'
+import type { Operation } from './request-types.js'
 
 /** The schema of each command's response with status 200. */
 export interface ResultNames {
@@ -99,9 +106,36 @@ export function resultBody(context: Context, command: CommandOf<ResultOp>, { cod
   return (BUILDERS[command.op] as Builder<ResultOp>)(fields, command, context)
 }
 
+/** For a failure whose fields are the usual detail and retry delay. */
+export function failureOf({ code, fields }: Reply): Rejection {
+  const { detail, retryAfterMs } = FAILURE.decode(fields)
+  return { code: errorOfWire(code), detail, extra: {}, retryAfterMs }
+}
+
+export function rejectionOf(command: Operation, reply: Reply): Rejection {
+  const code = errorOfWire(reply.code)
+  if (code === 'LEASE_HELD') {
+    const { job, ...held } = HELD.decode(reply.fields)
+    const extra = job === undefined ? held : { ...held, job }
+    return { code, detail: heldDetail(command, held.holder), extra, retryAfterMs: 0 }
+  }
+  if (code !== 'LEASE_LOST') return failureOf(reply)
+  const detail =
+    command.op === OP.workerCheckIn ? 'See the reason field. Join again, without a token.' : ERRORS[code].help
+  // The other loss reasons arise only in the client.
+  return { code, detail, extra: LOST.decode(reply.fields) as ProblemExtra, retryAfterMs: 0 }
+}
+
+function heldDetail(command: Operation, holder: string): string {
+  if (command.op === OP.workerJoin)
+    return `worker ${command.worker} is held by ${holder}: check in with its fencing token, or join under another id`
+  if (command.op !== OP.acquire || command.slots === undefined) return `held by ${holder}`
+  return `all slots are taken, a holder's slots is smaller, or a waiter is ahead; one slot is held by ${holder}`
+}
+
 function grantBody(fields: Fields, { name }: { readonly name: string }, { replica }: Context): Body<'Granted'> {
   const { holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterMs, recorded } = GRANTED.decode(fields)
-  const { clusterId } = replica.status
+  const { clusterId } = replica
   // Only older members omit `clusterMs`, and this reply is from our own state machine.
   const body = { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs: clusterMs! }
   return recorded === undefined ? body : { ...body, recorded }

@@ -35,7 +35,7 @@ export function addAuthHooks(app: App, context: Context): void {
   app.addHook('onRequest', (request, reply, done) => {
     const { anonymous, authInHandshake } = request.routeOptions.config
     if (anonymous === true || (authInHandshake === true && request.ws)) return done()
-    if (needsNewHandshake(context, request)) reply.header('connection', 'close')
+    if (handshakeCheck(context, request)()) reply.header('connection', 'close')
     const identified = identify(context, request)
     const pending =
       identified instanceof AuthContext
@@ -51,11 +51,16 @@ export function addAuthHooks(app: App, context: Context): void {
   })
 }
 
-/** Whether the request depends on a client certificate that is bad, near its expiry, or possibly replaced by now. */
-function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): boolean {
+const never = (): boolean => false
+
+/**
+ * Returns a check of whether the request's connection depends on a client certificate that is bad, near its expiry, or
+ * possibly replaced by now.
+ */
+export function handshakeCheck({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): () => boolean {
   const tlsPeer = port?.peerOf(raw.socket)
-  if (!tlsPeer || (replica.state.access.enabled && headers.authorization !== undefined)) return false
-  return clock.wallMs() >= tlsPeer.reconnectMs
+  if (!tlsPeer || (replica.state.access.enabled && headers.authorization !== undefined)) return never
+  return () => clock.wallMs() >= tlsPeer.reconnectMs
 }
 
 function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {

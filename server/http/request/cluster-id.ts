@@ -10,7 +10,7 @@ import type { Context } from '../context.js'
 export function checkClusterId({ replica }: Context, { headers }: FastifyRequest): void {
   const expected = headers['leasehold-cluster-id']
   if (expected === undefined) return
-  const { clusterId } = replica.status
+  const { clusterId } = replica
   if (expected === clusterId) return
   throw new ProtocolError(
     'WRONG_CLUSTER',

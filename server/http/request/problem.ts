@@ -11,6 +11,14 @@ export type Problem = Body<'Problem'>
 /** The fields that do not follow from the code. */
 export type ProblemExtra = Omit<Problem, 'title' | 'status' | 'detail' | 'code' | 'retryable'>
 
+/** Why a request has failed. A `retryAfterMs` of 0 gives no hint. */
+export interface Rejection {
+  readonly code: ErrorCode
+  readonly detail: string
+  readonly extra: ProblemExtra
+  readonly retryAfterMs: number
+}
+
 /** Builds a problem document. A `retryAfterMs` of 0 omits the field. */
 export function problem(code: ErrorCode, detail: string, extra: ProblemExtra = {}, retryAfterMs = 0): Problem {
   const row = ERRORS[code]

@@ -126,6 +126,10 @@ export class FakeReplica implements Replica {
     return this.submitted.length
   }
 
+  get clusterId(): string {
+    return this.status.clusterId
+  }
+
   get status(): MemberStatus {
     return {
       term: term(1),

@@ -1,0 +1,106 @@
+/**
+ * Decodes the request of a JSON session as the operation that the same request over HTTP would submit, with the same
+ * identity. That lets the cluster deduplicate a retry or a cancel that arrives over HTTP.
+ */
+import {
+  checkCommand,
+  checkInteger,
+  invalidArgument,
+  LIMITS,
+  mayWait,
+  OP,
+  OPERATIONS,
+  SEQUENCE_FORMAT,
+  TAKE,
+  type TakeItem,
+  takeItem,
+} from '@leasehold/protocol'
+import type { Static, TSchema } from 'typebox'
+import { Compile, type Validator } from 'typebox/schema'
+import { type AuthContext, authorizeOp } from '../../intake/index.js'
+import type { Context } from '../context.js'
+import { requestTokenOf, SEQUENCE_KEY_PREFIX, scopedTakeKey } from '../dispatch/request-identity.js'
+import type { TakeOperation } from '../dispatch/request-types.js'
+import type { CommandOf } from '../dispatch/result-bodies.js'
+import { parseJson } from '../request/content-negotiation.js'
+import { AcquireBody, TokenBody } from '../schemas/common.js'
+import { TakeBody, TakeManyBody } from '../schemas/quota.js'
+
+export type SessionOperation = TakeOperation | CommandOf<typeof OP.acquire | typeof OP.release>
+
+export interface SessionRequest {
+  readonly operation: SessionOperation
+  readonly remainingMs: number
+}
+
+/** Like the routes, it compiles the schema on its first use. */
+function checker<Schema extends TSchema>(schema: Schema): (body: unknown) => Static<Schema> {
+  let validator: Validator | undefined
+  return (body) => {
+    validator ??= Compile(schema)
+    if (!validator.Check(body)) throw invalidArgument('the body is not valid')
+    return body as Static<Schema>
+  }
+}
+
+const BODIES = {
+  take: checker(TakeBody),
+  takeAll: checker(TakeManyBody),
+  acquire: checker(AcquireBody),
+  release: checker(TokenBody),
+}
+
+/** Throws ProtocolError for whatever is left to HTTP: a request that is invalid, is not permitted, or may wait. */
+export function decodeRequest(context: Context, auth: AuthContext, message: Uint8Array): SessionRequest {
+  const fields = parseJson(message, context.limits.bodyDepthMax + 1)
+  if (!Array.isArray(fields) || fields.length !== 6) throw invalidArgument('a request must be an array of 6 fields')
+  const [kind, name, remainingMs, key, clusterId, body] = fields as unknown[]
+  if (key !== null && (typeof key !== 'string' || key === '')) throw invalidArgument('the key must be text or null')
+  if (clusterId !== null && clusterId !== context.replica.clusterId) throw invalidArgument('wrong cluster')
+  const operation =
+    kind === 'acquire'
+      ? acquireOf(context, auth, name, key, body)
+      : kind === 'release'
+        ? releaseOf(auth, name, body)
+        : takeOf(auth, kind, name, key, body)
+  return { operation, remainingMs: checkInteger(remainingMs, 'remainingMs', 0, LIMITS.waitMsMax) }
+}
+
+function takeOf(auth: AuthContext, kind: unknown, name: unknown, key: string | null, body: unknown): TakeOperation {
+  let items: TakeItem[]
+  let estimate: boolean | undefined
+  if (kind === 'take') {
+    const one = BODIES.take(body)
+    if (one.upTo || one.peek || one.waitMs !== undefined) throw invalidArgument('upTo, peek and waitMs need HTTP')
+    items = [takeItem(name, one.cost ?? 1, one.key ?? null, one.plan ?? null)]
+    estimate = one.estimate || undefined
+  } else if (kind === 'takeAll')
+    items = BODIES.takeAll(body).items.map((one) =>
+      takeItem(one.quota, one.cost ?? 1, one.key ?? null, one.plan ?? null),
+    )
+  else throw invalidArgument('the operation is unknown')
+  for (const { quota } of items) auth.authorize('quota:take', quota)
+  const { principal } = auth
+  const idempotencyKey = key === null ? undefined : scopedTakeKey(principal, key)
+  return { op: OP.take, principal, take: { mode: TAKE.all, items, estimate, idempotencyKey, countsAttempts: true } }
+}
+
+function acquireOf(context: Context, auth: AuthContext, name: unknown, key: string | null, body: unknown) {
+  const sequence = key?.startsWith(SEQUENCE_KEY_PREFIX) ? key.slice(SEQUENCE_KEY_PREFIX.length) : undefined
+  if (sequence !== undefined && context.replica.state.format < SEQUENCE_FORMAT)
+    throw invalidArgument('the cluster may not know sequences')
+  const token = requestTokenOf(context, auth.principal, key ?? undefined, sequence)
+  const values = Object.assign(BODIES.acquire(body), { name })
+  const command = checkCommand(OPERATIONS.acquire, values, auth.principal, token)
+  if (mayWait(command)) throw invalidArgument('a wait needs HTTP')
+  authorizeOp(auth, OP.acquire, command.name)
+  return command
+}
+
+function releaseOf(auth: AuthContext, name: unknown, body: unknown) {
+  const values = Object.assign(BODIES.release(body), { name })
+  if ((values.record ?? values.expectEveryMs) !== undefined) throw invalidArgument('a release starts no record')
+  const command = checkCommand(OPERATIONS.release, values, auth.principal, null)
+  authorizeOp(auth, OP.release, command.name)
+  return command
+}
