@@ -251,10 +251,16 @@ class Case(unittest.TestCase):
     def setUp(self):
         self.name = uuid.uuid4().hex
         self._await_background_threads()
+        self.enter(mock.patch.object(_timers, "_LINGER", 0))
         _sequences._shared.clear()  # A stub may get the port of an earlier one.
         self._patience = mock.patch.object(retries, "send_attempt", patient_attempt)
         self._patience.start()
         self.addCleanup(self._patience.stop)
+
+    def enter(self, context):
+        result = context.__enter__()
+        self.addCleanup(context.__exit__, None, None, None)
+        return result
 
     def _await_background_threads(self):
         """Makes the test wait for them at its end. They would log to a later test, or call its mocks."""

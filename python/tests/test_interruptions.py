@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 import warnings
+from pathlib import Path
 from unittest import mock
 
 from support import Case, Stub, forward, shared_member, until
@@ -56,20 +57,43 @@ class InterruptionTest(Case):
         self.assertEqual((state.activity.running(), state.activity.held()), ([], []), where)
         lanes = [lane for lane in vars(state.lanes).values() if isinstance(lane, _lanes.Lane)]
         self.assertEqual([lane for lane in lanes if lane.admitted or lane.queue] + [*state.lanes._by_target], [], where)
-        opened = {one for one in _http._connections if one._socket.fileno() >= 0} - self.others
-        self.assertEqual(opened - {one for idle in state.connections.idle.values() for one in idle}, set(), where)
+        opened = {one for one in _http._connections if one.socket.fileno() >= 0} - self.others
+        pool = state.connections.sessions
+        kept = [*itertools.chain(*state.connections.idle.values(), pool.idle), pool.upgrade and pool.upgrade.connection]
+        self.assertEqual((opened - set(kept), len(set(kept))), (set(), len(kept)), where)
 
     def setUp(self):
         super().setUp()
         self.member, self.others = shared_member(), set(_http._connections)
 
     def test_at_every_point_of_a_block(self):
+        def use(client, name):
+            with client.lease(name, ttl=600, wait=60, renew_for=600) as lease:
+                lease.renew()
+
+        self.at_every_point(lambda: self.connect(f"http://localhost:{self.member.port}"), use)
+
+    def test_at_every_point_of_first_attempts_and_an_upgrade(self):
+        def connect():
+            client = self.connect(self.member.url)
+            client.get(self.name)
+            return client
+
+        def use(client, name):
+            pool = client._transport.state.connections.sessions
+            while not pool.idle:
+                with client.lease(name, ttl=600):
+                    pass
+
+        self.enter(mock.patch("leasehold._transport.session_pool.BUSY_CALLS", 1))
+        self.at_every_point(connect, use, only=("first_attempt", "http", "session", "session_pool", "sending"))
+
+    def at_every_point(self, connect, use, only=None):
         def work(name, profile):
-            client = self.connect(f"http://localhost:{self.member.port}")
+            client = connect()
             sys.setprofile(profile)
             try:
-                with client.lease(name, ttl=600, wait=60, renew_for=600) as lease:
-                    lease.renew()
+                use(client, name)
             except BaseException as error:
                 sys.setprofile(None)
                 return client, error
@@ -78,7 +102,8 @@ class InterruptionTest(Case):
 
         points = {}
         work(self.name, interrupting(None, None, points))[0].close()
-        self.assertGreater(len(points), 200)
+        points = [point for point in points if only is None or Path(point[0].co_filename).stem in only]
+        self.assertGreater(len(points), 100)
         gc.disable()  # A finalizer would swallow the exception.
         self.addCleanup(gc.enable)
         for index, (point, make) in enumerate(zip(points, itertools.cycle(ERRORS))):

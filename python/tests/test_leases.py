@@ -171,7 +171,7 @@ class LeaseTest(Case):
         if pid == 0:
             try:
                 signal.alarm(60)
-                assert inherited._socket.fileno() == -1 and not lease.valid and not lease.release()
+                assert inherited.socket.fileno() == -1 and not lease.valid and not lease.release()
                 assert self.fails("LEASE_LOST", lease.renew).reason == "forked"
                 self.fails("LEASE_LOST", lease.__exit__, None)
                 self.client.acquire(f"{self.name}-child", ttl=60)

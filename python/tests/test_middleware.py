@@ -45,10 +45,6 @@ class MiddlewareCase(Case):
         self.define(self.name)
         self.enter(mock.patch.object(logging.getLogger("leasehold"), "handlers", [logging.NullHandler()]))
 
-    def enter(self, patch):
-        self.addCleanup(patch.stop)
-        return patch.start()
-
     def define(self, name, tokens=2, hours=2, **spec):
         plans = {"pro": {"bandwidths": [{"tokens": 50, "perMs": 3600_000}]}}
         spec = spec if spec.get("perKey") is False else {"perKey": True, "plans": plans, **spec}

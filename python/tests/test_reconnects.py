@@ -66,7 +66,7 @@ class BlockingTest(Case):
                     raise DeadlineError
                 del unanswered[connection]
             if not write:
-                _runtime.is_ready(connection._socket, False, HANG)
+                _runtime.is_ready(connection.socket, False, HANG)
             return await when_ready(connection, operation, argument, write)
 
         def exchange(connection, *arguments, exchange=_http.Connection.exchange):
@@ -117,7 +117,7 @@ class BlockingTest(Case):
         return statuses
 
     def open_connections(self):
-        return [one for one in set(_http._connections) - self.others if one._socket.fileno() >= 0]
+        return [one for one in set(_http._connections) - self.others if one.socket.fileno() >= 0]
 
     def test_at_100_ms_no_request_fails_however_sparse_they_are(self):
         for members, pause, wait in itertools.product((1, 3), (0, 31, 86400), (0, 0.01)):
@@ -201,7 +201,7 @@ class BlockingTest(Case):
         self.round_trip = 0.2
         self.start()
         self.complete(self.request())
-        until(lambda: _runtime.is_ready(self.open_connections()[0]._socket, False, 0))  # The stub holds no TLS lock.
+        until(lambda: _runtime.is_ready(self.open_connections()[0].socket, False, 0))  # The stub holds no TLS lock.
         if (pid := os.fork()) == 0:
             try:
                 self.threads, self.state = [], self.client._transport.state

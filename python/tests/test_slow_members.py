@@ -41,7 +41,7 @@ class SimulatedCluster:
 
 
 class SimulatedConnection:
-    address = None
+    address = session = None
 
     def __init__(self, cluster, runtime, host):
         self.cluster, self.runtime, self.host = cluster, runtime, host
@@ -77,6 +77,7 @@ class SlowMembersTest(Case):
     def setUp(self):
         super().setUp()
         self.let_attempts_time_out()
+        self.enter(mock.patch("leasehold._transport.first_attempt._start", lambda *_: False))  # It needs a real socket.
 
     @contextlib.contextmanager
     def simulate(self, cluster, jitter=max, timeout=5):

@@ -82,7 +82,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
         transport.runtime.ready = ready_after_a_step
         transport.lanes.renewers.submit = lambda _: False  # No thread helps.
-        transport.secrets._fresh_until = float("inf")
+        transport.secrets.fresh_until = float("inf")
         with mock.patch.object(retries, "send_attempt", wraps=retries.send_attempt) as attempts:
             lease = await client.acquire(self.name, ttl=86400)
             for call in (lease.renew, lease.release):

@@ -73,7 +73,7 @@ class TransportTest(Case):
             await connect(connection, *arguments)
             if connection.address[1] == listener.getsockname():
                 server.join()
-                _runtime.is_ready(connection._socket, write=False, timeout=HANG)
+                _runtime.is_ready(connection.socket, write=False, timeout=HANG)
 
         secure, files, admin = secure_member()
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -27,6 +27,7 @@ class SimulatedTest(Case):
             "time.monotonic": lambda: self.now,
             "time.time": lambda: self.now + self.wall_step,
             "time.sleep": self.sleep,
+            "leasehold._transport.first_attempt._start": lambda *_: False,  # It needs a real socket.
             "leasehold._transport.http.Connection.open": self.open,
         }.items():
             patch = mock.patch(target, replacement)
@@ -37,7 +38,7 @@ class SimulatedTest(Case):
         self.now += seconds
 
     async def open(self, *_):
-        return mock.Mock(exchange=self.exchange)
+        return mock.Mock(exchange=self.exchange, session=None)
 
     async def exchange(self, request, deadline):
         self.sent.append(request)

@@ -56,6 +56,7 @@ class _ClientBase:
         timeout: Duration = 5.0,
         drift: float = DRIFT_MIN,
         record_error_messages: bool = False,
+        sessions: bool = True,
     ) -> None:
         """Connects on first use.
 
@@ -76,15 +77,15 @@ class _ClientBase:
             drift: The fraction of each grant's validity that is given up for clock error.
             record_error_messages: Whether the cluster records the messages of exceptions that jobs, leaders and
                 partitions raise, besides their class and code. Everyone who may read the lease sees them.
+            sessions: Whether a busy client upgrades connections to WebSockets, on which takes and locks are faster.
         """
         settings = Settings(name, credential, credential_file, ca, cert, key, server_name)
         members = resolve(endpoints, settings)
         if not DRIFT_MIN <= drift < 0.5:
             raise InvalidArgumentError(f"drift must be at least {DRIFT_MIN} and below 0.5; got {drift!r}")
-        if not isinstance(record_error_messages, bool):  # "false" from a variable must not publish secrets.
-            raise InvalidArgumentError(
-                f"record_error_messages must be True or False; got {record_error_messages!r:.80}"
-            )
+        for option, value in ("record_error_messages", record_error_messages), ("sessions", sessions):
+            if not isinstance(value, bool):  # "false" from a variable would be true.
+                raise InvalidArgumentError(f"{option} must be True or False; got {value!r:.80}")
         timeout = check_seconds(timeout, "timeout", 0.001, 3600)
         secrets = Secrets(settings, members[0].tls)
         if self._runtime is Runtime:  # On an event loop, the first call loads them in a thread.
@@ -102,6 +103,7 @@ class _ClientBase:
             timeout,
             Clock(drift),
             record_error_messages,
+            sessions,
         )
         self._urls = [member.url for member in members]
 

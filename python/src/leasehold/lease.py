@@ -81,8 +81,8 @@ class JobHeldError(LeaseHeldError):
 class Grant:
     """The state and logic of one lease, shared by `Lease` and `AsyncLease`."""
 
-    def __init__(self, transport: Transport, name: str, slots: int, reply: Reply) -> None:
-        self.transport, self.name, self.slots = transport, name, slots
+    def __init__(self, transport: Transport, name: str, path: str, slots: int, reply: Reply) -> None:
+        self.transport, self.name, self._path, self.slots = transport, name, path, slots
         self.token: int = reply.body["token"]
         self.slot: int = reply.body.get("slot", 0)
         self.ttl: float = reply.body["ttlMs"] / 1000
@@ -114,6 +114,11 @@ class Grant:
         self.watch = Watch(self)
 
     def remaining(self) -> float:
+        if self._pid == os.getpid():  # The lock is needed only to end the grant.
+            if self._reason:
+                return 0.0
+            if (left := self._expiry - self.transport.clock.now()) >= 0.0005:
+                return left
         with lock():
             left = self._expiry - self.transport.clock.now()
             if self._pid != os.getpid():
@@ -183,7 +188,7 @@ class Grant:
             self.outcomes.failed(TIMEOUT if timed_out else cause_of(error, self.transport.record_error_messages))
 
     def _call(self, action: str, expect: tuple[str, ...] = (), patience: float = 1.0) -> Call:
-        path = f"{path_of('leases', self.name)}/{action}"
+        path = f"{self._path}/{action}"
         return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
     async def send_renewal(
@@ -222,7 +227,7 @@ class Grant:
 
     async def check_revocation(self) -> None:
         """Ends the grant if the cluster has. Unlike a renewal, the read does not keep the lease for hung work."""
-        path = f"{path_of('leases', self.name)}?token={self.token}"
+        path = f"{self._path}?token={self.token}"
         reply = await self.transport.send(Call("GET", path, expect=("token",), background=True))
         if reply.code == "LEASE_NOT_FOUND" or reply.body.get("state") == "delayed":
             await self.renew(background=True)  # It fails, with the reason.
@@ -338,6 +343,7 @@ class Grant:
 
     async def _send_release(self, timeout: float, background: bool) -> Reply | LeaseholdError:
         call = self._call("release")
+        call.operation = "release", self.name
         call.current_fields, call.final, call.background = self._keep_fields, ("UPGRADE_PENDING",), background
         if self.outcomes is not None:
             call.optional_fields = self.outcomes.for_release
@@ -420,11 +426,11 @@ class Acquisition:
             "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
         }
         wait_end, pid = time.monotonic() + wait, os.getpid()
-        await transport.flush(limit=8)
+        if transport.state.cleanups:
+            await transport.flush(limit=8)
         while True:
             request_id = RequestId(transport.sequences, transport.cluster_id)
             headers = request_id.headers
-            cancel = Call("POST", f"{path}/cancel", None, headers, persistent=True, on_success=request_id.acknowledge)
             # A wait that is too long for one request has no limit at the cluster, and is canceled when it ends.
             forever = wait_end - time.monotonic() > WAIT_MAX or None
             call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(headers), _GRANT, abort=abort)
@@ -443,6 +449,8 @@ class Acquisition:
                     request_id.acknowledge()
                 # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
                 elif pid == os.getpid() and not isinstance(error, GeneratorExit):
+                    cancel = Call("POST", f"{path}/cancel", None, headers, persistent=True)
+                    cancel.on_success = request_id.acknowledge
                     await transport.clean_up(cancel)
                 if request_id.was_refused(error):
                     continue
@@ -472,6 +480,7 @@ async def _acquire_once(
     name, call.logged = request.name, time.monotonic() >= wait_end
     needs_record = recording is not None and _ask_for_record(call, recording)
     if call.logged:
+        call.operation = "acquire", name
         reply = await transport.send(call)
     else:
         target = (call.path, repr(request.priority))
@@ -495,7 +504,7 @@ async def _acquire_once(
         raise LeaseLostError(name, reply.body.get("token", 0), reply.body.get("reason", "unknown"))
     if reply.code is not None:
         raise reply.error()
-    grant = Grant(transport, name, request.slots, reply)
+    grant = Grant(transport, name, call.path, request.slots, reply)
     if recording is not None and (needs_record or call.optional_fields is not None):
         grant.outcomes = OutcomeLog(recording)
     # An offer needs a claim. So does a grant whose reply took so long that no validity is left.

@@ -15,12 +15,13 @@ Duration = float | timedelta | str
 log = logging.getLogger("leasehold")
 
 _NAME = re.compile(r"[A-Za-z0-9._:@/-]{1,255}")
+_BAD_SEGMENTS = {"", ".", ".."}
 _DURATION = re.compile(r"([0-9]{1,9})(?:\.([0-9]{1,6}))?(ms|s|m|h|d)")
 _UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def check_name(value: str, what: str = "name") -> str:
-    if not isinstance(value, str) or not _NAME.fullmatch(value) or {"", ".", ".."} & set(value.split("/")):
+    if not isinstance(value, str) or not _NAME.fullmatch(value) or not _BAD_SEGMENTS.isdisjoint(value.split("/")):
         raise InvalidArgumentError(
             f"{what} must be 1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, "
             f"with no empty, . or .. segment; got {value!r:.80}"
@@ -36,6 +37,8 @@ def check_integer(value: int, what: str, low: int, high: int) -> int:
 
 def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = math.inf) -> float:
     """Returns a duration in seconds."""
+    if (type(value) is float or type(value) is int) and low <= value <= high:
+        return value
     if isinstance(value, str):
         seconds = _parse_duration(value)
     else:

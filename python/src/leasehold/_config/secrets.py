@@ -59,7 +59,7 @@ class Secrets:
         self._credential_file, self._tls, self._tls_files = credential_file, tls, tls_files
         self._stamps: list[tuple[int, int, int]] | None = None
         self._loaded = not tls and credential_file is None
-        self._fresh_until = math.inf if self._loaded else -math.inf
+        self.fresh_until = math.inf if self._loaded else -math.inf
         self._warned = ""
         self._retryable_until: float | None = -math.inf
 
@@ -72,14 +72,14 @@ class Secrets:
         return self._credential_file is not None and time.monotonic() < until
 
     def is_stale(self) -> bool:
-        return time.monotonic() >= self._fresh_until
+        return time.monotonic() >= self.fresh_until
 
     async def refresh(self, runtime: Runtime, timeout: float, force: bool = False) -> None:
         if not self.is_stale() and not (force and self._credential_file):
             return
         loaded = self._loaded
         if loaded:
-            self._fresh_until = time.monotonic() + 1
+            self.fresh_until = time.monotonic() + 1
         try:
             await runtime.blocking(self.load, timeout)
             self._warned = ""

@@ -13,11 +13,12 @@ whose admission does not reach the caller is refunded.
 
 from __future__ import annotations
 
+import itertools
 import os
 import time
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 from .._config.checks import path_of
@@ -35,6 +36,7 @@ UPGRADE_CHECK_INTERVAL = 10.0
 """How long a field is omitted after a member has rejected it."""
 _KNOWN_QUOTAS_MAX = 10_000
 _REFUND_TIMEOUT = 5.0
+_NOT_SENT = Call("POST", "", attempts=0)
 
 
 class TakeRequest:
@@ -49,14 +51,17 @@ class TakeRequest:
         current_headers: Callable[[], dict[str, str]] | None = None,
     ) -> None:
         self._transport, self._items, self._observer = transport, items, observer
-        self._names = tuple(name for name, _ in items)
-        self._key = _new_key()
-        self._is_estimate = not many and items[0][1].is_estimate
-        self._body = (
-            {"items": [{"quota": name, **_fields(take)} for name, take in items]} if many else _fields(items[0][1])
-        )
-        path = "/v1/quotas/take" if many else _take_path(items[0][0])
-        self._call = Call("POST", path, expect=("taken",), attempts=0, current_headers=current_headers)
+        self._key, self._current_headers = _new_key(), current_headers
+        self._operation: tuple[str, str | None]
+        if many:
+            self._names, self._is_estimate = tuple(name for name, _ in items), False
+            self._body: dict[str, Any] = {"items": [{"quota": name, **_fields(take)} for name, take in items]}
+            self._path, self._operation = "/v1/quotas/take", ("takeAll", None)
+        else:
+            name, take = items[0]
+            self._names, self._is_estimate, self._body = (name,), take.is_estimate, _fields(take)
+            self._path, self._operation = _take_path(name), ("take", name)
+        self._call = _NOT_SENT
         self._admission: Admission | None = None
         """Set once the outcome is known."""
 
@@ -65,8 +70,11 @@ class TakeRequest:
         until = time.monotonic() + timeout
         while True:
             counted = self._transport.counted.get(self._names)
-            call = self._prepare(repeatable=repeat or counted is True, logged=counted is True)
+            call = self._prepare()
+            call.repeatable, call.logged = repeat or counted is True, counted is True
             call.repeats_if_cut = repeats_if_cut
+            if call.current_headers is None:  # A session does not carry those.
+                call.operation = self._operation
             try:
                 reply = await self._transport.send(call, timeout)
             except LeaseholdError as error:
@@ -83,8 +91,8 @@ class TakeRequest:
     ) -> Admission | None:
         """Waits at the member until `deadline`, also through outages. Returns None if there is no decision yet."""
         while True:
-            call = self._prepare(waiting_since=since)
-            call.headers["Leasehold-Caller"] = caller
+            call = self._prepare()
+            call.waiting_since, call.headers["Leasehold-Caller"] = since, caller
             reply = await self._transport.wait(call, deadline, target, timeout)
             if not self._drops_estimate(reply):
                 return None if reply.code in ("STILL_WAITING", "STALE") else self._decide(reply)
@@ -99,19 +107,19 @@ class TakeRequest:
         elif self._call.maybe_executed and self._transport.counted.get(self._names) is not False:
             self._transport.refunds.add(", ".join(self._names), self._undo)
 
-    def _prepare(self, **options: Any) -> Call:
+    def _prepare(self) -> Call:
         last, body, headers = self._call, self._body, {"Idempotency-Key": self._key}
         if self._is_estimate and time.monotonic() >= self._transport.sequences.no_estimates_until:
             body = {**body, "estimate": True}
-        self._call = Call("POST", last.path, body, headers, last.expect, observer=self._observer, **options)
-        self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
-        self._call.current_headers = last.current_headers
-        self._call.separate_handshake = True
-        return self._call
+        call = Call("POST", self._path, body, headers, ("taken",))
+        call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
+        call.observer, call.current_headers = self._observer, self._current_headers
+        self._call = call
+        return call
 
     def _drops_estimate(self, reply: Reply) -> bool:
         """Whether the attempt must be repeated, because its member does not know estimates."""
-        if rejected := "estimate" in (self._call.body or ()) and reply.rejects("estimate"):
+        if rejected := reply.code is not None and "estimate" in (self._call.body or ()) and reply.rejects("estimate"):
             self._transport.sequences.no_estimates_until = time.monotonic() + UPGRADE_CHECK_INTERVAL
         return rejected
 
@@ -231,18 +239,34 @@ async def _send_once(transport: Transport, call: Call) -> Reply:
     return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_patience), cleanup=True)
 
 
+_keys = "", itertools.count(), 0, 0
+"""A random prefix, the numbers that follow it, and the process and the second for which it was drawn."""
+
+
 def _new_key() -> str:
-    return os.urandom(16).hex()
+    """Drawing each key would release the GIL. A copy of the process, by fork or from a snapshot, draws a new prefix."""
+    global _keys
+    prefix, numbers, pid, second = _keys
+    if pid != os.getpid() or second != int(time.time()):
+        prefix, numbers, _, _ = _keys = os.urandom(16).hex(), itertools.count(), os.getpid(), int(time.time())
+    return f"{prefix}-{next(numbers)}"
 
 
 def _is_counted(admission: Admission) -> bool:
-    return admission._taken_at_ms is not None or any(one.kind == "allowance" for one in admission.limits)
+    if admission._taken_at_ms is not None:
+        return True
+    return bool(admission.limits) and any(one.kind == "allowance" for one in admission.limits)
 
 
+@lru_cache(maxsize=1024)
 def _take_path(name: str) -> str:
     return f"{path_of('quotas', name)}/take"
 
 
 def _fields(take: Take) -> dict[str, Any]:
-    fields = {"cost": take.cost, "key": take.key, "plan": take.plan}
-    return {name: value for name, value in fields.items() if value is not None}
+    fields: dict[str, Any] = {"cost": take.cost}
+    if take.key is not None:
+        fields["key"] = take.key
+    if take.plan is not None:
+        fields["plan"] = take.plan
+    return fields

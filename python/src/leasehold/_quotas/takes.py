@@ -17,6 +17,7 @@ Key = str | int | UUID
 
 TOKENS_MAX = 1_000_000_000
 _KEY_BYTES_MAX = 255
+_HEADERS = ("ratelimit", "ratelimit-policy", "retry-after")
 _INTEGERS = (int, numbers.Integral)  # The abstract class alone is much slower.
 
 
@@ -55,7 +56,7 @@ class Admission:
         return self.admitted
 
 
-@dataclass(frozen=True)
+@dataclass(unsafe_hash=True)  # Never changed. Freezing it would triple the cost of creating it.
 class Take:
     """The checked arguments of a take."""
 
@@ -71,6 +72,8 @@ def check_take(cost: int, key: Key | None, plan: str | None) -> Take:
 
 
 def check_integer(value: float, what: str, low: int, high: int) -> int:
+    if type(value) is int and low <= value <= high:
+        return value
     whole = isinstance(value, _INTEGERS) or (isinstance(value, float) and value.is_integer())
     if not whole or isinstance(value, bool) or not low <= value <= high:
         raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
@@ -111,21 +114,24 @@ def settle_body(take: Take, admission: Admission, actual: int) -> dict[str, Any]
 
 def admission_of(reply: Reply) -> Admission:
     """The reply must be an admission or a denial."""
-    get = reply.body.get
-    # Callers that pace themselves by the headers would obey a shadow limit. Members before 0.4.0 send them anyway.
-    names = () if get("how") == "shadow" else ("ratelimit", "ratelimit-policy", "retry-after")
-    return Admission(
+    body, headers = reply.body, reply.headers
+    get, how = body.get, body.get("how")
+    # The constructor of a frozen dataclass would take a tenth of a take's time.
+    admission = object.__new__(Admission)
+    admission.__dict__.update(
         admitted=reply.code is None,
-        charged=get("taken", 0) if get("how") in ("key", "exact") or "takenAtMs" in reply.body else 0,
+        charged=get("taken", 0) if how in ("key", "exact") or "takenAtMs" in body else 0,
         remaining=get("remaining", 0),
         limit=get("limit", 0),
         reset=get("resetMs", 0) / 1000,
         retry_after=0.0 if reply.code is None else reply.error().retry_after,
         reason=get("reason"),
         quota=get("quota"),
-        headers={name: reply.headers[name] for name in names if name in reply.headers},
-        limits=limits_of(reply.body),
-        _failed_open=get("how") == "unavailable",
+        # Callers that pace themselves by the headers would obey a shadow limit. Members before 0.4.0 send them anyway.
+        headers={} if how == "shadow" else {name: headers[name] for name in _HEADERS if name in headers},
+        limits=limits_of(body) if "limits" in body else (),
+        _failed_open=how == "unavailable",
         _taken_at_ms=get("takenAtMs"),
         _is_estimate=get("estimate") is True,
     )
+    return admission

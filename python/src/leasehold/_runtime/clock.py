@@ -56,8 +56,12 @@ class Clock:
         self._windows = (_Window(1.0), _Window(10.0))
 
     def now(self) -> float:
+        # The two readings of the uptime keep a preempted thread from being mistaken for a step.
+        before, wall, after = uptime(), time.time(), uptime()
+        # Usually nothing changes, which needs no lock: a step is added before the offset is replaced.
+        if wall - after - _NOISE <= self._wall_offset <= wall - before:
+            return after + self._added
         with lock():
-            # The two readings of the uptime keep a preempted thread from being mistaken for a step.
             before, wall, after = uptime(), time.time(), uptime()
             step = wall - after - self._wall_offset
             if step > _NOISE:

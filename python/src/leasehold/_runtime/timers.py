@@ -5,6 +5,7 @@ from __future__ import annotations
 import _thread
 import heapq
 import itertools
+import math
 import os
 import time
 from collections import deque
@@ -13,6 +14,7 @@ from collections.abc import Callable
 from .core import Wakeup, lock, run
 
 _PERIOD = 1.0  # Timeouts stand still while the system is suspended, so no wait is longer than this.
+_LINGER = 0.05  # How long the timer thread outlasts its last timer, so that short blocks do not start one each.
 
 
 def spawn(function: Callable[[], object]) -> bool:
@@ -72,6 +74,7 @@ class Timers:
         self._heap: list[tuple[float, int, Callable[[], None]]] = []  # Entries that differ from `_due` are skipped.
         self._sequence = itertools.count()
         self._wakeup: Wakeup | None = None  # That of the running thread.
+        self._wake_at = self._linger_until = -math.inf
 
     def __len__(self) -> int:
         return len(self._due)
@@ -88,15 +91,16 @@ class Timers:
             self._due[function] = at
             if self._wakeup is None:
                 self._start()
-            elif self._heap[0][0] == at:
+            elif at < self._wake_at:
                 self._wakeup.set()
             return at
 
     def cancel(self, function: Callable[[], None]) -> None:
         with lock():
-            self._due.pop(function, None)
-            if not self._due and self._wakeup is not None:
-                self._wakeup.set()
+            if self._due.pop(function, None) is not None and not self._due:
+                self._linger_until = time.monotonic() + _LINGER
+                if self._wakeup is not None and self._linger_until < self._wake_at:
+                    self._wakeup.set()
 
     def _start(self) -> None:
         wakeup = Wakeup()
@@ -110,14 +114,16 @@ class Timers:
                     # Under gevent this is a greenlet, which survives a fork.
                     if self._wakeup is not wakeup or self._pid != os.getpid():
                         return
-                    if not self._due:
-                        self._wakeup, self._heap = None, []
-                        return
-                    while self._due.get(self._heap[0][2]) != self._heap[0][0]:
+                    while self._heap and self._due.get(self._heap[0][2]) != self._heap[0][0]:
                         heapq.heappop(self._heap)
-                    at, _, function = self._heap[0]
-                    if (delay := at - time.monotonic()) <= 0:
-                        self.schedule(function, _PERIOD)
+                    now = time.monotonic()
+                    at = self._heap[0][0] if self._heap else math.inf
+                    self._wake_at = min(at, self._linger_until) if now < self._linger_until else at
+                    if (delay := self._wake_at - now) == math.inf:
+                        self._wakeup = None
+                        return
+                    if delay <= 0:
+                        self.schedule(function := self._heap[0][2], _PERIOD)
                 if delay <= 0:
                     function()
                 else:
@@ -133,7 +139,8 @@ _timers: dict[int, Timers] = {}
 
 
 def timers() -> Timers:
-    pid = os.getpid()
+    if (known := _timers.get(pid := os.getpid())) is not None:
+        return known
     with lock():
         if pid not in _timers:
             _timers.clear()

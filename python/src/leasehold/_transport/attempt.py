@@ -15,49 +15,27 @@ from .connections import CONNECT_PATIENCE_MAX
 from .http import Connection
 from .late_responses import keep_for_late_response
 from .messages import encode_request, reply_of
-from .sending import Sending, Unanswered
+from .sending import FirstAttempt, Sending, Unanswered
+from .session import ENDED, Response
 
 _WAITED_MAX = 7 * 86400
 
 
 async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
-    client, call, wait, sent = sending.client, sending.call, sending.wait, None
+    call, connections = sending.call, sending.state.connections
+    sending.sent, earlier = None, False
     try:
-        if wait is not None:
-            poll = sending.lanes.poll_seconds(sending.lane)
-            if call.body and call.body.get("waitForever"):  # The member does not know when the wait ends.
-                poll = max(0.001, min(poll, wait.end - time.monotonic()))
-            call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
-            patience += max(poll, 2 * poll - 1)
-        connection = await _connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
-        if wait is not None:
-            wait_ms = max(1, math.ceil(min(WAIT_MAX, wait.end - time.monotonic()) * 1000))
-            call.body = {**(call.body or {}), "waitMs": wait_ms}
-        if call.waiting_since is not None:
-            waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
-            call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
-        if call.current_headers is not None:
-            call.headers.update(call.current_headers())
-        if call.current_fields is not None:
-            call.body = {**(call.body or {}), **call.current_fields()}
-        now, deadline = sending.runtime.now(), sending.deadline
-        # A call that cannot be repeated gains nothing by giving up early.
-        until = min(deadline, now + patience) if call.repeatable or wait else deadline
-        if call.attempts is not None:
-            attempt = call.attempts = call.attempts + 1
-        remaining = (deadline if call.logged else until) - now
-        if call.on_late_success is not None:  # Its success counts even after the call has timed out.
-            remaining = max(remaining, call.expires - time.monotonic())
-        request = encode_request(client, endpoint, call, attempt, remaining)
-        earlier, call.maybe_executed, sent = call.maybe_executed, True, client.clock.now()
-        reply = reply_of(client, call, endpoint, await connection.exchange(request, until), sent, earlier)
+        if sending.first is None or (response := await _resume(sending, sending.first, patience)) is None:
+            earlier = call.maybe_executed
+            response = await _exchange(sending, endpoint, attempt, patience)
+        assert sending.connection is not None and sending.sent is not None
+        reply = reply_of(sending.client, call, endpoint, response, sending.sent, earlier)
         with lock():
-            connections = sending.state.connections
             if reply.status < 500:
                 sending.lane.answered_at = connections.answered_at[endpoint] = time.monotonic()
-            if connections.may_keep(endpoint):
+            if (idle := connections.place_for(connection := sending.connection, endpoint)) is not None:
                 sending.connection = None
-                connections.idle[endpoint].append(connection)
+                idle.append(connection)
         return reply
     except OSError as error:
         if not is_io_failure(error):
@@ -65,14 +43,63 @@ async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, patie
         sending.timed_out = isinstance(error, DeadlineError)
         if isinstance(error, ProxyError):
             sending.proxy_error = f"{endpoint.url}: {error}"
-        if sending.connection is not None and sent is not None:
+        if sending.connection is not None and sending.sent is not None:
             sending.cuts += not sending.timed_out
             endpoint.skip(sending.connection.address)
+            if sending.connection.session is not None:
+                connections.sessions.failed(time.monotonic())
             if call.logged and isinstance(error, DeadlineError):
-                keep_for_late_response(sending, Unanswered(sending.connection, endpoint, sent, Wakeup()))
+                keep_for_late_response(sending, Unanswered(sending.connection, endpoint, sending.sent, Wakeup()))
         raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
     finally:
         sending.end_attempt()
+
+
+async def _resume(sending: Sending, first: FirstAttempt, patience: float) -> Response | None:
+    """Waits for the rest of a first attempt. Returns None if its session has ended without executing it."""
+    call, connection = sending.call, first.connection
+    assert connection is not None
+    sending.connection, sending.sent, connection.runtime = connection, first.sent, sending.runtime
+    first.connection = None
+    if first.failure is not None:
+        raise first.failure
+    until = min(sending.deadline, first.started + patience) if call.repeatable else sending.deadline
+    response = first.response or await connection.finish(until)
+    if response[0] != ENDED:
+        return response
+    connection.close()
+    sending.connection, sending.sent, call.maybe_executed, call.attempts = None, None, False, call.attempts and 0
+    sending.state.connections.sessions.ended(time.monotonic())
+    return None
+
+
+async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, patience: float) -> Response:
+    call, wait = sending.call, sending.wait
+    if wait is not None:
+        poll = sending.lanes.poll_seconds(sending.lane)
+        if call.body and call.body.get("waitForever"):  # The member does not know when the wait ends.
+            poll = max(0.001, min(poll, wait.end - time.monotonic()))
+        call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
+        patience += max(poll, 2 * poll - 1)
+    connection = await _connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
+    if wait is not None:
+        wait_ms = max(1, math.ceil(min(WAIT_MAX, wait.end - time.monotonic()) * 1000))
+        call.body = {**(call.body or {}), "waitMs": wait_ms}
+    if call.waiting_since is not None:
+        waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
+        call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
+    call.update_fields()
+    now, deadline = sending.runtime.now(), sending.deadline
+    # A call that cannot be repeated gains nothing by giving up early.
+    until = min(deadline, now + patience) if call.repeatable or wait else deadline
+    if call.attempts is not None:
+        attempt = call.attempts = call.attempts + 1
+    remaining = (deadline if call.logged else until) - now
+    if call.on_late_success is not None:  # Its success counts even after the call has timed out.
+        remaining = max(remaining, call.expires - time.monotonic())
+    request = encode_request(sending.client, endpoint, call, attempt, remaining)
+    call.maybe_executed, sending.sent = True, sending.client.clock.now()
+    return await connection.exchange(request, until)
 
 
 async def _connect(sending: Sending, endpoint: Endpoint, patience: float) -> Connection:

@@ -46,7 +46,7 @@ class Abort:
                 interrupt()
 
 
-@dataclass
+@dataclass(slots=True)
 class Call:
     """One request, with all its attempts."""
 
@@ -56,6 +56,8 @@ class Call:
     headers: dict[str, str] = field(default_factory=dict)
     expect: tuple[str, ...] = ()
     """The integer fields that a successful response must have."""
+    operation: tuple[str, str | None] | None = None
+    """Its operation and name in a session. Only such a call has a straight-line first attempt, so it must not wait."""
     keeps_none: bool = False
     """Fields of the body that are None are sent as null, instead of being omitted."""
     repeatable: bool = True
@@ -103,12 +105,19 @@ class Call:
     """For a logged call. A thread reads its late replies as they arrive, until it is superseded, even if it fails."""
     abort: Abort | None = None
 
+    def update_fields(self) -> None:
+        """Call it before each attempt."""
+        if self.current_headers is not None:
+            self.headers.update(self.current_headers())
+        if self.current_fields is not None:
+            self.body = {**(self.body or {}), **self.current_fields()}
+
     def check_not_aborted(self) -> None:
         if self.abort is not None and self.abort.requested:
             raise closed_error()
 
 
-@dataclass
+@dataclass(slots=True)
 class Reply:
     status: int
     headers: dict[str, str]
@@ -117,10 +126,8 @@ class Reply:
     """`Clock.now()` from before the attempt was sent."""
     in_doubt: bool = False
     """Another attempt of its call may have been executed."""
-
-    @property
-    def code(self) -> str | None:
-        return None if self.status < 400 else str(self.body["code"])
+    code: str | None = None
+    """Set if it is a problem."""
 
     def rejects(self, name: str) -> bool:
         """Whether the member is too old to know this field or query parameter. It has then executed nothing."""

@@ -12,6 +12,7 @@ from .._runtime.timers import spawn
 from .backoff import jitter
 from .http import Connection
 from .lanes import Lanes
+from .session_pool import SessionPool
 
 CONNECT_PATIENCE_MAX = 3.0
 _IDLE_MAX = 64
@@ -23,15 +24,20 @@ class Connections:
         self.endpoints = jitter.sample(endpoints, len(endpoints))
         """The first is in use. Failed ones go last."""
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
+        self.sessions = SessionPool(min(_IDLE_MAX, lanes.calls.size))
         self.answered_at = dict.fromkeys(endpoints, -math.inf)
         """The last response below 500, or late handshake."""
         self.patience = 0.0
         """How long a connection with its TLS handshake may take. It follows how long the last one took."""
 
-    def may_keep(self, endpoint: Endpoint) -> bool:
-        count = len(self.idle[endpoint])
-        room = count < _IDLE_MAX or count < self._lanes.queued
-        return room and not self._closed and endpoint is self.endpoints[0]
+    def place_for(self, connection: Connection, endpoint: Endpoint) -> list[Connection] | None:
+        """The list to keep it in, if any. Its owner lets go before it appends, so an interruption leaves one owner."""
+        if self._closed or endpoint is not self.endpoints[0]:
+            return None
+        if connection.session is not None:
+            return self.sessions.idle if self.sessions.has_room() else None
+        idle = self.idle[endpoint]
+        return idle if len(idle) < _IDLE_MAX or len(idle) < self._lanes.queued else None
 
     def demote(self, endpoint: Endpoint) -> None:
         with lock():
@@ -39,6 +45,8 @@ class Connections:
 
     def fail_over(self, endpoint: Endpoint, stopping: bool = False) -> None:
         with lock():
+            if endpoint is self.endpoints[0]:  # Behind a load balancer, they would keep leading to the same member.
+                self.sessions.close()
             self.demote(endpoint)
             while (stopping or self.endpoints[0] is not endpoint) and self.idle[endpoint]:
                 self.idle[endpoint].pop().close()
@@ -46,6 +54,7 @@ class Connections:
     def close(self) -> None:
         with lock():
             self._closed = True
+            self.sessions.close()
             for idle in self.idle.values():
                 while idle:
                     idle.pop().close()
@@ -62,8 +71,9 @@ class Connections:
                     if max(self.answered_at.values()) < since:  # No other member has proved faster.
                         self.endpoints = sorted(self.endpoints, key=lambda one: one is not endpoint)
                     self.answered_at[endpoint] = time.monotonic()
-                    if kept := self.may_keep(endpoint):
-                        self.idle[endpoint].append(connection)
+                    if (idle := self.place_for(connection, endpoint)) is not None:
+                        kept = True
+                        idle.append(connection)
             except OSError as error:
                 if not is_io_failure(error):
                     raise

@@ -1,4 +1,4 @@
-"""A minimal HTTP/1.1 client connection on a non-blocking socket, for both runtimes.
+"""A minimal HTTP/1.1 client connection on a non-blocking socket, for both runtimes. An upgrade makes it a session.
 
 One deadline, on the runtime's clock, bounds a whole exchange, and responses are bounded in size. It uses no proxy and
 follows no redirect.
@@ -23,17 +23,18 @@ from typing import Any, TypeVar
 from .._config.endpoint import Endpoint
 from .._runtime.core import Runtime, lock, run
 from .._runtime.failures import DeadlineError, NetworkError, is_io_failure
+from .session import Response, Session
 
 T = TypeVar("T")
-Response = tuple[int, dict[str, str], bytes]
-"""The status, the headers in lower case, and the body."""
 
+POST_BYTES_MAX = 4000  # Fits the smallest send buffer.
 _HEAD_MAX = 64 * 1024
 _BODY_MAX = 8 * 1024 * 1024
 _INTERIM_MAX = 8  # A proxy may send 1xx responses before the final one.
 _LATE_REST_MAX = 0.1  # How long the rest of a late response may take.
-_FIRST_WAIT = 0.05  # Waits begin short, so that a stall of this process can be told from a slow response.
+FIRST_WAIT = 0.05  # Waits begin short, so that a stall of this process can be told from a slow response.
 _IDLE_MAX = 30.0  # Members close idle connections after 65 s, and most proxies after 60 s.
+_CLOSED = "the connection was closed before the response was complete"
 _STATUS_LINE = re.compile(r"HTTP/1\.[01] ([1-5]\d\d)(?: .*)?")
 _CHUNK_SIZE = re.compile(r"([0-9a-fA-F]{1,8})(?:;.*)?")
 _CONTENT_LENGTH = re.compile(r"([0-9]{1,15})")
@@ -55,15 +56,17 @@ class Connection:
 
     def __init__(self, runtime: Runtime, address: tuple[socket.AddressFamily, Any]) -> None:
         self.runtime = runtime
-        self._socket = socket.socket(address[0])
-        self._socket.setblocking(False)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket = socket.socket(address[0])
+        self.socket.setblocking(False)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._tls: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._buffer = bytearray()
         self._deadline = 0.0
         self._idle_until = 0.0
         self._used = False
+        self.idle_since = -math.inf
+        self.session: Session | None = None
         self.address: tuple[socket.AddressFamily, Any] = address
         _connections.add(self)
 
@@ -105,17 +108,23 @@ class Connection:
         """After `open` has timed out, blocks for up to `wait` to complete the handshake."""
         self.runtime, self._deadline = Runtime(), time.monotonic() + wait
         run(self._connect())
-        self._idle_until = time.monotonic() + _IDLE_MAX
+        self.mark_idle()
+
+    def mark_idle(self) -> None:
+        """Makes it reusable, unless more than the last response has arrived."""
+        if not self._buffer:
+            self.idle_since = time.monotonic()
+            self._idle_until = self.idle_since + _IDLE_MAX
 
     def close(self) -> None:
-        self._idle_until = 0.0
+        self._idle_until, self.idle_since = 0.0, -math.inf
         with lock():
-            self._socket.close()
+            self.socket.close()
 
     def shut_down(self) -> None:
         """Makes an exchange fail at once, from any thread."""
         with lock(), contextlib.suppress(OSError):  # Without the lock, the descriptor could be closed and reused.
-            self._socket.shutdown(socket.SHUT_RDWR)
+            self.socket.shutdown(socket.SHUT_RDWR)
 
     def reusable(self) -> bool:
         """Whether it was used recently, and the peer has neither closed it nor sent anything since."""
@@ -124,7 +133,7 @@ class Connection:
                 if not self._used:  # TLS 1.3 session tickets arrive after the handshake.
                     run(self._check_not_closed())
                     return not self._buffer
-                self._socket.recv(1)
+                self.socket.recv(1)
         except OSError as error:
             if not is_io_failure(error):
                 raise
@@ -141,6 +150,53 @@ class Connection:
         await self._receive()
         return await self._response()
 
+    def post(self, request: bytes) -> None:
+        """Sends up to POST_BYTES_MAX on an idle connection, without waiting. `poll` or `finish` gets the response."""
+        self._idle_until, self.idle_since, self._used = 0.0, -math.inf, True
+        if self._tls is not None:
+            self._tls.write(request)
+            request = self._outgoing.read()
+        if self.socket.send(request) < len(request):
+            raise NetworkError("the send buffer is full")
+
+    def poll(self) -> Response | None:
+        """Reads once, without waiting. Returns the response if it is complete and has the usual form."""
+        try:
+            data = self.socket.recv(8192)
+            if data and self._tls is not None:
+                self._incoming.write(data)
+                data = self._tls.read(8192)
+        except (BlockingIOError, ssl.SSLWantReadError) as error:
+            if not is_io_failure(error):
+                raise
+            return None
+        if not data:
+            raise NetworkError(_CLOSED)
+        buffer = self._buffer
+        buffer += data
+        if self.session is not None:
+            if (response := self.session.read(buffer)) is not None:
+                self.mark_idle()
+            return response
+        if (end := buffer.find(b"\r\n\r\n")) < 0:
+            return None
+        status, headers, keeps_alive = _parse_head(buffer[:end].decode("latin-1"))
+        size = "0" if status == 101 else headers.get("content-length")
+        if size != str(len(buffer) - end - 4) or "transfer-encoding" in headers or (status < 200 and status != 101):
+            return None
+        body = bytes(buffer[end + 4 :])
+        buffer.clear()
+        if keeps_alive:
+            self.mark_idle()
+        return status, headers, body
+
+    async def finish(self, deadline: float) -> Response:
+        """Waits for the response to `post`."""
+        self._deadline = deadline
+        if not self._buffer:
+            await self._receive()
+        return await self._response()
+
     async def late_response(self, wait: float) -> Response | None:
         """After `exchange` has timed out, returns the response if it begins to arrive within `wait`."""
         self._deadline = self.runtime.now() + wait
@@ -152,16 +208,17 @@ class Connection:
         return await self._response()
 
     async def _response(self) -> Response:
+        if self.session is not None:
+            while (response := self.session.read(self._buffer)) is None:
+                await self._receive()
+            self.mark_idle()
+            return response
         for _ in range(_INTERIM_MAX + 1):
-            first, *lines = (await self._read_until(b"\r\n\r\n")).split("\r\n")
-            if (status := int(_match(_STATUS_LINE, first))) >= 200:
+            status, headers, keeps_alive = _parse_head(await self._read_until(b"\r\n\r\n"))
+            if status >= 200:
                 break
         else:
             raise NetworkError("too many interim responses")
-        headers = {}
-        for line in lines:
-            name, _, value = line.partition(":")
-            headers[name.lower()] = value.strip()
         body = bytearray()
         if status in (204, 304):
             pass
@@ -173,15 +230,15 @@ class Connection:
             body = await self._read(int(_match(_CONTENT_LENGTH, headers["content-length"])), _BODY_MAX)
         else:
             return status, headers, await self._read_until_closed()
-        if first.startswith("HTTP/1.1") and headers.get("connection", "").lower() != "close" and not self._buffer:
-            self._idle_until = time.monotonic() + _IDLE_MAX
+        if keeps_alive:
+            self.mark_idle()
         return status, headers, bytes(body)
 
     async def _connect(self) -> None:
         """After a timeout, another call resumes it."""
 
         def connect(address: tuple[str, int]) -> None:
-            code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or self._socket.connect_ex(address)
+            code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or self.socket.connect_ex(address)
             if code not in (0, errno.EISCONN):
                 raise OSError(code, os.strerror(code))  # A BlockingIOError while it is in progress.
 
@@ -203,7 +260,7 @@ class Connection:
             except ssl.SSLWantReadError:
                 pass
             await self._send(self._outgoing.read())
-            if data := await self._when_ready(self._socket.recv, 65536):
+            if data := await self._when_ready(self.socket.recv, 65536):
                 self._incoming.write(data)
             else:
                 self._incoming.write_eof()
@@ -212,11 +269,11 @@ class Connection:
 
     async def _send(self, data: bytes) -> None:
         while data:
-            data = data[await self._when_ready(self._socket.send, data, write=True) :]
+            data = data[await self._when_ready(self.socket.send, data, write=True) :]
 
     async def _when_ready(self, operation: Callable[..., T], argument: object, write: bool = False) -> T:
         """Tries before it checks the deadline, so a response that arrived while this process was stalled counts."""
-        step = _FIRST_WAIT
+        step = FIRST_WAIT
         while True:
             try:
                 return operation(argument)
@@ -226,17 +283,17 @@ class Connection:
             left = self._deadline - self.runtime.now()
             if left <= 0:
                 raise DeadlineError("no response in time")
-            await self.runtime.ready(self._socket, write, min(left, step))
+            await self.runtime.ready(self.socket, write, min(left, step))
             step *= 4
 
     async def _receive(self, may_close: bool = False) -> bool:
         """Returns False if the peer has closed the connection."""
         if self._tls is None:
-            data = await self._when_ready(self._socket.recv, 65536)
+            data = await self._when_ready(self.socket.recv, 65536)
         else:
             data = await self._through_tls(self._tls.read, 65536)
         if not data and not may_close:
-            raise NetworkError("the connection was closed before the response was complete")
+            raise NetworkError(_CLOSED)
         self._buffer += data
         return bool(data)
 
@@ -261,6 +318,16 @@ class Connection:
         data = self._buffer[:size]
         del self._buffer[:size]
         return data
+
+
+def _parse_head(head: str) -> tuple[int, dict[str, str], bool]:
+    """Returns the status, the headers, and whether the connection stays open."""
+    first, *lines = head.split("\r\n")
+    status, headers = int(_match(_STATUS_LINE, first)), {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        headers[name.lower()] = value.strip()
+    return status, headers, first.startswith("HTTP/1.1") and headers.get("connection", "").lower() != "close"
 
 
 def _match(pattern: re.Pattern[str], text: str) -> str:

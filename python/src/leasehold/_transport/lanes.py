@@ -16,6 +16,7 @@ import math
 import sys
 from collections import OrderedDict
 from collections.abc import Hashable
+from typing import Any
 
 from .._runtime.core import Wakeup, lock
 from .._runtime.timers import Workers
@@ -34,8 +35,8 @@ class Lane:
 
     def __init__(self, size: int) -> None:
         self.size = size
-        self.admitted: set[Wakeup] = set()
-        self.queue: OrderedDict[Wakeup, None] = OrderedDict()
+        self.admitted: set[object] = set()
+        self.queue: OrderedDict[Any, None] = OrderedDict()
         self.answered_at = -math.inf
         """When a member last responded to a request in this lane."""
 
@@ -50,7 +51,14 @@ class Lane:
             else:
                 self.admitted.add(caller)
 
-    def leave(self, caller: Wakeup) -> None:
+    def try_enter(self, caller: object) -> bool:
+        """Never queues. Call it under the lock."""
+        if self.queue or len(self.admitted) >= self.size:
+            return False
+        self.admitted.add(caller)
+        return True
+
+    def leave(self, caller: object) -> None:
         with lock():
             self.queue.pop(caller, None)
             self.admitted.discard(caller)
@@ -61,7 +69,7 @@ class Lane:
 
 
 class Lanes:
-    """Together they use less than half of the process's open files."""
+    """Together with the idle sessions, they use about half of the process's open files."""
 
     def __init__(self) -> None:
         unit = max(1, _open_files_max() // 32)

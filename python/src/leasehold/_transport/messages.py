@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from .._config.endpoint import Endpoint
@@ -11,7 +12,7 @@ from .._runtime.core import lock
 from .._runtime.failures import NetworkError, ProxyError, is_interruption
 from ..errors import InvalidArgumentError, LeaseholdError
 from .call import Call, Reply
-from .http import Response
+from .session import Response
 from .state import ClientState
 
 _JSON = json.JSONEncoder(allow_nan=False)
@@ -25,15 +26,8 @@ def reply_of(
     """`earlier`: another attempt may have been executed."""
     status, headers, content = response
     reply = Reply(status, headers, _decode(call, status, headers, content), sent, earlier)
-    if status in (401, 403) and reply.code not in ("UNAUTHENTICATED", "FORBIDDEN"):  # A proxy's own `code`.
-        reply.body["detail"] = f"{endpoint.url}: {_foreign_response(status, headers)}"
-    if reply.code == "ROUTE_NOT_FOUND" and endpoint.prefix:
-        reply.body["detail"] = (
-            f"{endpoint.url}: the member has no route for this request. Members have no path prefix, so remove "
-            f"{endpoint.prefix} from the endpoint, or make the proxy strip it without decoding %2F"
-        )
-    if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
-        call.maybe_executed = False
+    if status >= 400:
+        _note_problem(call, endpoint, reply)
     cluster_id = reply.body.get("clusterId")
     if cluster_id is not None and cluster_id != client.cluster_id:
         with lock():
@@ -44,41 +38,84 @@ def reply_of(
     return reply
 
 
+def _note_problem(call: Call, endpoint: Endpoint, reply: Reply) -> None:
+    status, headers, reply.code = reply.status, reply.headers, reply.body["code"]
+    if status in (401, 403) and reply.code not in ("UNAUTHENTICATED", "FORBIDDEN"):  # A proxy's own `code`.
+        reply.body["detail"] = f"{endpoint.url}: {_foreign_response(status, headers)}"
+    if reply.code == "ROUTE_NOT_FOUND" and endpoint.prefix:
+        reply.body["detail"] = (
+            f"{endpoint.url}: the member has no route for this request. Members have no path prefix, so remove "
+            f"{endpoint.prefix} from the endpoint, or make the proxy strip it without decoding %2F"
+        )
+    if reply.code != "STILL_WAITING" and reply.error().executed == "no":
+        call.maybe_executed = False
+
+
 def encode_request(client: ClientState, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
+    body = b"" if call.body is None else _json_of(_fields_of(call))
+    headers = {
+        "Accept": "application/json",
+        "Content-Type": body and "application/json",
+        "Content-Length": call.method != "GET" and str(len(body)),
+        # Another cluster may have issued the same fencing token to someone else.
+        "Leasehold-Cluster-Id": client.cluster_id,
+        "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
+        "Leasehold-Remaining-Ms": _remaining_ms(remaining),
+        **call.headers,
+    }
+    return _head(client, endpoint, call.method, call.path, headers) + body
+
+
+def encode_upgrade(client: ClientState, endpoint: Endpoint, key: str) -> bytes:
+    headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": 13, "Sec-WebSocket-Key": key}
+    return _head(client, endpoint, "GET", "/v1/session/json", headers)
+
+
+def encode_session_request(client: ClientState, call: Call, remaining: float) -> bytes:
+    """It has the identity of `encode_request`'s. A sequence's Idempotency-Key implies its Leasehold-Sequence."""
+    assert call.operation is not None
+    key, cluster_id = call.headers.get("Idempotency-Key"), call.headers.get("Leasehold-Cluster-Id", client.cluster_id)
+    return _json_of((*call.operation, _remaining_ms(remaining), key, cluster_id, _fields_of(call)))
+
+
+def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, headers: Mapping[str, object]) -> bytes:
+    head = f"{method} {endpoint.prefix}{path} HTTP/1.1\r\nHost: {endpoint.authority}\r\n"
+    if credential := client.secrets.credential:
+        head += f"Authorization: Bearer {credential}\r\n"
+    if client.name:
+        head += f"Leasehold-Client: {client.name}\r\n"
+    lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
+    return f"{head}{lines}\r\n".encode("latin-1")
+
+
+def _remaining_ms(remaining: float) -> int:
+    return max(1, min(10_000, int(remaining * 1000)))
+
+
+def _fields_of(call: Call) -> dict[str, Any]:
     fields = call.body or {}
     if call.optional_fields is not None:
         fields = {**fields, **call.optional_fields()}
-    fields = {name: value for name, value in fields.items() if value is not None or call.keeps_none}
+    if call.keeps_none or None not in fields.values():
+        return fields
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def _json_of(value: object) -> bytes:
     try:
-        body = b"" if call.body is None else _JSON.encode(fields).encode()
+        return _JSON.encode(value).encode()
     except (TypeError, ValueError) as error:
         if is_interruption(error):
             raise
         raise InvalidArgumentError(f"an argument is not text or a finite number: {error}") from None
-    credential = client.secrets.credential
-    headers = {
-        "Host": endpoint.authority,
-        "Accept": "application/json",
-        "Content-Type": body and "application/json",
-        "Content-Length": call.method != "GET" and str(len(body)),
-        "Authorization": credential and f"Bearer {credential}",
-        "Leasehold-Client": client.name,
-        # Another cluster may have issued the same fencing token to someone else.
-        "Leasehold-Cluster-Id": client.cluster_id,
-        "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
-        "Leasehold-Remaining-Ms": max(1, min(10_000, int(remaining * 1000))),
-        **call.headers,
-    }
-    head = "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
-    return f"{call.method} {endpoint.prefix}{call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
 
 
-def _decode(call: Call, status: int, headers: dict[str, str], content: bytes) -> dict[str, Any]:
+def _decode(call: Call, status: int, headers: dict[str, str], content: bytes | dict[str, Any]) -> dict[str, Any]:
     """Parses a body. A response that no member would send, such as a proxy's error page, counts as no response."""
     if status == 304 and "If-None-Match" in call.headers:
         return {}
     try:
-        body = json.loads(content)
+        body = content if isinstance(content, dict) else json.loads(content)
     except (ValueError, RecursionError) as error:
         if is_interruption(error):
             raise
@@ -88,8 +125,12 @@ def _decode(call: Call, status: int, headers: dict[str, str], content: bytes) ->
             return body
         if status == 202 and isinstance(body.get("token"), int) and isinstance(body.get("claimWithinMs"), int):
             return body
-        if status == 200 and all(isinstance(body.get(name), int) for name in call.expect):
-            return body
+        if status == 200:
+            for name in call.expect:
+                if not isinstance(body.get(name), int):
+                    break
+            else:
+                return body
     raise (ProxyError if status in (*_REDIRECTS, 401, 403) else NetworkError)(_foreign_response(status, headers))
 
 

@@ -14,8 +14,9 @@ from ..errors import LeaseholdError
 from .attempt import send_attempt
 from .backoff import backoff_max, jitter
 from .call import OUTAGE, Call, Reply
+from .http import FIRST_WAIT
 from .late_responses import late_success
-from .sending import Sending, Wait
+from .sending import FirstAttempt, Sending, Wait
 from .state import ClientState, ProcessState
 
 REDIALS_MAX = 2  # The immediate retries after a member has stopped. One endpoint may lead to several members.
@@ -23,13 +24,18 @@ _WARNING_INTERVAL = 60.0
 _FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
 
 
-async def send(client: ClientState, call: Call, timeout: float, cleanup: bool, wait: Wait | None) -> Reply:
+async def send(
+    client: ClientState, call: Call, timeout: float, cleanup: bool, wait: Wait | None, first: FirstAttempt | None = None
+) -> Reply:
     """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
-    state = client.state
+    state = client.state if first is None else first.state
     runtime, lanes = Runtime() if call.background else state.runtime, state.lanes
     lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
     meter = StallMeter(runtime, call.expires, call.superseded)
-    sending = Sending(client, state, call, meter, lanes, lane, runtime.wakeup(), meter.now() + timeout, wait)
+    started = meter.now() if first is None else first.started
+    if first is not None and (first.response or first.failure):  # Otherwise the member was silent for the whole stall.
+        meter.stalled = max(0.0, meter.now() - started - FIRST_WAIT)
+    sending = Sending(client, state, call, meter, lanes, lane, runtime.wakeup(), started + timeout, wait, first)
     if call.abort is not None:
         call.abort.interrupt = weakref.WeakMethod(sending.interrupt)
     try:
@@ -56,18 +62,19 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
     refusal: LeaseholdError | None = None
     last_response, any_timed_out = "", False
     while True:
-        await sending.admit()
-        call.check_not_aborted()
-        # While a drain closes the client, `renew_for` still covers the work that is stopping.
-        if not cleanup and (client.disconnected or not (call.renewal and call.background)):
-            client.check_open()
+        if (first := sending.first) is None:
+            await sending.admit()
+            call.check_not_aborted()
+            # While a drain closes the client, `renew_for` still covers the work that is stopping.
+            if not cleanup and (client.disconnected or not (call.renewal and call.background)):
+                client.check_open()
         if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
             raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
         any_timed_out = any_timed_out or sending.timed_out
         attempt, sending.timed_out = attempt + 1, False
-        endpoint, credential = connections.endpoints[0], client.secrets.credential
+        endpoint, credential = first.endpoint if first else connections.endpoints[0], client.secrets.credential
         patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(connections.endpoints), 4))
-        attempted_at = time.monotonic()
+        attempted_at = first.started if first else time.monotonic()
         write_patience = state.write_patience.seconds if call.logged else 0.0
         if call.on_late_success is not None and not any_timed_out and sending.lanes.late.has_room:
             # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Hashable
 from dataclasses import dataclass, field
 
 from .._config.endpoint import Endpoint
@@ -12,6 +13,7 @@ from ..errors import LeaseholdError
 from .call import Call
 from .http import Connection
 from .lanes import Lane, Lanes
+from .session import Response
 from .state import ClientState, ProcessState
 
 
@@ -41,6 +43,30 @@ class Wait:
     polled: bool = False
 
 
+class FirstAttempt:
+    """What a straight-line first attempt holds, and what it has found. `close` is idempotent."""
+
+    connection: Connection | None = None
+    response: Response | None = None
+    failure: OSError | None = None
+    # These are set before the request is sent.
+    endpoint: Endpoint
+    opened_with: Hashable
+    started: float
+    """A `time.monotonic()`."""
+    sent: float
+    """The same moment on the clock of lease validity."""
+
+    def __init__(self, state: ProcessState, lane: Lane) -> None:
+        self.state, self.lane = state, lane
+
+    def close(self) -> None:
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
+        self.lane.leave(self)
+
+
 @dataclass
 class Sending:
     """What one `send` holds. Its methods are idempotent."""
@@ -55,7 +81,11 @@ class Sending:
     deadline: float
     """On the clock of `runtime`, like every timeout of an attempt."""
     wait: Wait | None
+    first: FirstAttempt | None
+    """The attempt that is already under way, with its place in the lane."""
     connection: Connection | None = None
+    sent: float | None = None
+    """`Clock.now()` from before the current attempt was sent."""
     unanswered: list[Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
@@ -107,6 +137,9 @@ class Sending:
             self.connection.close()
             self.connection = None
         self.lane.leave(self.caller)
+        if self.first is not None:
+            self.first.close()
+            self.first = None
 
     def close(self) -> None:
         self.end_attempt()

@@ -45,6 +45,7 @@ class ProcessState:
     def __init__(self, runtime: Runtime, endpoints: list[Endpoint]) -> None:
         self.pid = os.getpid()
         self.runtime = runtime
+        self.default_holder = f"{socket.gethostname()}:{self.pid}"
         self.lanes = Lanes()
         self.connections = Connections(endpoints, self.lanes)
         self.cleanups: deque[Call] = deque(maxlen=CLEANUPS_MAX)
@@ -67,10 +68,12 @@ class ClientState:
         timeout: float,
         clock: Clock,
         record_error_messages: bool,
+        uses_sessions: bool,
     ) -> None:
         self._new_runtime, self.endpoints, self.secrets = new_runtime, endpoints, secrets
         self.server_name, self.name, self._holder = server_name, name, holder
         self.timeout, self.clock, self.record_error_messages = timeout, clock, record_error_messages
+        self.uses_sessions = uses_sessions
         self._process = ProcessState(new_runtime(), endpoints)
         self.cluster_id: str | None = None
         # Sequences are scoped to the principal, which is the name unless there is a credential.
@@ -122,7 +125,7 @@ class ClientState:
 
     @property
     def holder(self) -> str:
-        return self._holder or f"{socket.gethostname()}:{os.getpid()}"
+        return self._holder or self.state.default_holder
 
     @property
     def closed(self) -> bool:

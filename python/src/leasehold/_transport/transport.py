@@ -8,6 +8,7 @@ from collections.abc import Hashable
 from .._runtime.core import Runtime, lock
 from ..errors import LeaseholdError
 from .call import Call, Reply
+from .first_attempt import send_first
 from .retries import send
 from .sending import Wait
 from .state import CLEANUPS_MAX, ClientState
@@ -18,7 +19,10 @@ CLEANUP_TIMEOUT = 2.0
 class Transport(ClientState):
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
-        return await send(self, call, self.timeout if timeout is None else timeout, cleanup, None)
+        timeout = self.timeout if timeout is None else timeout
+        if call.operation is not None:
+            return await send_first(self, call, timeout, cleanup)
+        return await send(self, call, timeout, cleanup, None)
 
     async def wait(self, call: Call, wait_end: float, target: Hashable, timeout: float | None = None) -> Reply:
         """Long-polls an acquire or a take until `wait_end`, a `time.monotonic()` that may be infinite.
