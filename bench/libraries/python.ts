@@ -27,9 +27,14 @@ interface Reply {
   readonly elapsedS: number
 }
 
-/** A `redis:` URL selects redis-py. Returns a function that makes a closed loop with a number of threads. */
-export function startPython(bench: Bench, operation: 'lock' | 'take', url: string): (threads: number) => Load['run'] {
-  const settings = { operation, url, keys: KEYS, quotas: QUOTAS, ttlMs: TTL_MS, windowMs: WINDOW_MS }
+export interface PythonWork {
+  readonly operation: 'lock' | 'take'
+  readonly runtime: 'threads' | 'asyncio'
+}
+
+/** A `redis:` URL selects redis-py. Returns a function that makes a closed loop with a number of threads or tasks. */
+export function startPython(bench: Bench, work: PythonWork, url: string): (callers: number) => Load['run'] {
+  const settings = { ...work, url, keys: KEYS, quotas: QUOTAS, ttlMs: TTL_MS, windowMs: WINDOW_MS }
   const child = spawn(PYTHON, ['-B', join(ROOT, 'bench/libraries/driver.py'), JSON.stringify(settings)], {
     env: { ...process.env, PYTHONPATH: join(ROOT, 'python/src') },
     stdio: ['pipe', 'pipe', 'inherit'],
@@ -38,9 +43,9 @@ export function startPython(bench: Bench, operation: 'lock' | 'take', url: strin
   // An exit is reported when the reply is missing.
   child.stdin.on('error', () => {})
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
-  return (threads) =>
+  return (callers) =>
     async ({ seconds, observe }) => {
-      child.stdin.write(`${threads} ${seconds}\n`)
+      child.stdin.write(`${callers} ${seconds}\n`)
       const line = await lines.next()
       if (line.done) throw new Error(`the Python driver for ${url} exited`)
       const { latenciesMs, failed, ...client } = JSON.parse(line.value) as Reply

@@ -10,18 +10,18 @@ import { figureOf, findingOf, hasFigure } from './results.js'
 
 interface Aim extends Omit<Target, 'of'> {
   readonly name: string
-  readonly scenario: string
+  /** The scenario that has the figures, or several that each have them. */
+  readonly scenario: string | readonly string[]
   /** A figure that is a ratio, or two to divide. */
   readonly figures: string | readonly [dividend: string, divisor: string]
-  /** Divides the ratio by that of an older revision: the first report of `--compare`. */
-  readonly sinceBaseline?: true
 }
 
+const PYTHON = ['libraries', 'python']
 const LONE = 'cycles, 1 in flight, p50'
 const SATURATED = 'cycles, 512 in flight'
 const onRaft = (load: string): string => ratioName(ON_RAFT_PAIR, load)
 const onEtcd = (load: string): string => ratioName(ON_ETCD_PAIR, load)
-const atMost = (times: number, scenario: string, name: string, figures: Aim['figures']): Aim => ({
+const atMost = (times: number, scenario: Aim['scenario'], name: string, figures: Aim['figures']): Aim => ({
   sense: 'at most',
   times,
   scenario,
@@ -39,16 +39,12 @@ const AIMS: readonly Aim[] = [
   ),
   atLeast(10, 'libraries', 'cycles, withLease on etcd / etcd3', ratioName(PAIR.onEtcd, 'busy')),
   atLeast(1.5, 'libraries', 'takes, admit / rate-limiter-flexible', ratioName(PAIR.admit, 'busy')),
-  // Each run is relative to redis-py, which cancels changes in the machine's speed. The baseline is f3bc5d13.
-  {
-    ...atMost(
-      0.6,
-      'libraries',
-      "Python's client CPU for a cycle, B / A of --compare",
-      ratioName(PAIR.pythonLock, 'lone, client CPU each'),
-    ),
-    sinceBaseline: true,
-  },
+  atLeast(0.9, PYTHON, 'takes, 1 thread, Python / redis-py', ratioName(PAIR.pythonTake, 'lone')),
+  atLeast(1.5, PYTHON, 'takes, 8 threads, Python / redis-py', ratioName(PAIR.pythonTake, 'busy')),
+  atLeast(1.3, PYTHON, 'takes, 64 tasks, Python / redis-py', ratioName(PAIR.asyncioTake, 'busy')),
+  atLeast(0.4, PYTHON, 'cycles, 1 thread, Python / redis-py', ratioName(PAIR.pythonLock, 'lone')),
+  atLeast(0.7, PYTHON, 'cycles, 8 threads, Python / redis-py', ratioName(PAIR.pythonLock, 'busy')),
+  atLeast(1, PYTHON, 'cycles, 64 tasks, Python / redis-py', ratioName(PAIR.asyncioLock, 'busy')),
   atMost(
     1.4,
     'libraries',
@@ -84,8 +80,9 @@ const AIMS: readonly Aim[] = [
 ]
 
 /** The ratio of each repeat, or one ratio of two medians. Empty if the report lacks a figure. */
-function ratiosOf(report: Report, { scenario, figures }: Aim): readonly number[] {
-  if (![figures].flat().every((name) => hasFigure(report, scenario, name))) return []
+function ratiosOf(report: Report, { scenario: scenarios, figures }: Aim): readonly number[] {
+  const scenario = [scenarios].flat().find((one) => [figures].flat().every((name) => hasFigure(report, one, name)))
+  if (scenario === undefined) return []
   if (typeof figures === 'string') return findingOf(report, scenario, figures).values
   return [figureOf(report, scenario, figures[0]) / figureOf(report, scenario, figures[1])]
 }
@@ -95,10 +92,8 @@ export function aimsText(reports: readonly Report[]): string {
   const rows = AIMS.map((aim) => [
     aim.name,
     `${aim.sense} ${aim.times}x`,
-    ...reports.map((report, i) => {
-      if (aim.sinceBaseline && i === 0) return '-'
-      const baseline = aim.sinceBaseline ? median(ratiosOf(reports[0]!, aim)) : 1
-      const values = ratiosOf(report, aim).map((value) => value / baseline)
+    ...reports.map((report) => {
+      const values = ratiosOf(report, aim)
       const ratio = median(values)
       if (!(ratio > 0 && Number.isFinite(ratio))) return 'not measured'
       return `${formatRatio({ value: ratio, values })} ${meets({ ...aim, of: 'absolute' }, ratio) ? 'pass' : 'FALLS SHORT'}`

@@ -4,7 +4,7 @@ import { type Pair, ratioName } from '../load/side-by-side.js'
 import { formatNumber, formatRatio, markdownTable, type Report } from '../report/report.js'
 import { ALLOWANCE_PAIRS, ALLOWANCE_SERVICES, ALLOWANCE_TAKES } from '../scenarios/allowance.js'
 import { LOCK_PAIRS } from '../scenarios/peers.js'
-import { figureOf, findingOf } from './results.js'
+import { figureOf, findingOf, hasFigure } from './results.js'
 
 /** Formats the figures of one scenario. */
 function cellsOf(report: Report, scenario: string) {
@@ -20,10 +20,19 @@ function cellsOf(report: Report, scenario: string) {
 export function librariesTable(report: Report): string {
   const { value, both, ratio } = cellsOf(report, 'libraries')
   const pairs = [PAIR.onRaft, PAIR.onEtcd, PAIR.redlock, PAIR.admit, PAIR.pythonLock, PAIR.pythonTake]
+  // Results that were saved without the asyncio loads still render.
+  const asyncio = hasFigure(report, 'libraries', `${CLIENT.asyncioLock}: busy`)
+    ? [PAIR.asyncioLock, PAIR.asyncioTake]
+    : []
   return markdownTable(
     ['Leasehold / other', 'Per second', 'Throughput ratio (range)', 'One at a time, ms'],
     [
-      ...pairs.map((pair) => [pair.join(' / '), both(pair, 'busy'), ratio(pair, 'busy'), both(pair, 'lone, p50')]),
+      ...[...pairs, ...asyncio].map((pair) => [
+        pair.join(' / '),
+        both(pair, 'busy'),
+        ratio(pair, 'busy'),
+        both(pair, 'lone, p50'),
+      ]),
       ...[CLIENT.httpLock, CLIENT.httpTake].map((name) => [name, value(name, 'busy'), '-', value(name, 'lone, p50')]),
     ],
   )

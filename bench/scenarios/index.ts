@@ -20,7 +20,7 @@ import { heavy } from './heavy.js'
 import { idle } from './idle.js'
 import { keyed } from './keyed.js'
 import { lease } from './lease.js'
-import { libraries } from './libraries.js'
+import { libraries, pythonLibraries } from './libraries.js'
 import { memory } from './memory.js'
 import { million } from './million.js'
 import { overdraft } from './overdraft.js'
@@ -58,6 +58,7 @@ export const SCENARIOS: readonly Scenario[] = [
   access,
   peers,
   libraries,
+  pythonLibraries,
   memory,
   quota,
   follower,

@@ -22,6 +22,14 @@ import { isInstalled } from './notes.js'
 const IN_FLIGHT = 64
 /** More threads only contend for the interpreter's lock. */
 const PYTHON_THREADS = 8
+const PYTHON_NOTE = `In Python, busy is ${PYTHON_THREADS} threads or ${IN_FLIGHT} asyncio tasks, and lone is one.`
+
+const PYTHON_LOADS = [
+  { operation: 'lock', runtime: 'threads', pair: PAIR.pythonLock, callers: PYTHON_THREADS },
+  { operation: 'take', runtime: 'threads', pair: PAIR.pythonTake, callers: PYTHON_THREADS },
+  { operation: 'lock', runtime: 'asyncio', pair: PAIR.asyncioLock, callers: IN_FLIGHT },
+  { operation: 'take', runtime: 'asyncio', pair: PAIR.asyncioTake, callers: IN_FLIGHT },
+] as const
 
 /** One library's loads. */
 interface Loads {
@@ -112,15 +120,14 @@ function python(bench: Bench, { member, redisFor }: Servers): Loads[] {
     bench.note(`Skipped: ${missing}.`)
     return []
   }
-  return (['lock', 'take'] as const).flatMap((operation) => {
+  return PYTHON_LOADS.flatMap(({ operation, runtime, pair: [ours, theirs], callers }) => {
     const loads = (name: string, pids: readonly number[], url: string): Loads => {
-      const loop = startPython(bench, operation, url)
+      const loop = startPython(bench, { operation, runtime }, url)
       return {
-        busy: { name, pids, main: 'perS', run: loop(PYTHON_THREADS) },
+        busy: { name, pids, main: 'perS', run: loop(callers) },
         lone: { name, pids, main: 'p50', run: loop(1) },
       }
     }
-    const [ours, theirs] = operation === 'lock' ? PAIR.pythonLock : PAIR.pythonTake
     const other = redisFor?.[operation]
     return [
       loads(ours, member.pids, member.urls[0]!),
@@ -173,8 +180,20 @@ export const libraries: Scenario = {
     // These complete fewer operations per second, so they take longer to warm up.
     figures.push(...(await measure(bench, await replicatedLocks(bench), 2.5 * bench.seconds)))
     bench.note(
-      `Busy is ${IN_FLIGHT} in flight on one client, or ${PYTHON_THREADS} threads in Python. ioredis runs with and without auto-pipelining, and the better counts.`,
+      `Busy is ${IN_FLIGHT} in flight on one client. ioredis runs with and without auto-pipelining, and the better counts.`,
     )
+    bench.note(PYTHON_NOTE)
     return figures
+  },
+}
+
+export const pythonLibraries: Scenario = {
+  name: 'python',
+  about: 'only the Python part of "libraries": threads and asyncio, beside redis-py',
+  repeats: BENCH.repeats,
+  optIn: true,
+  async run(bench) {
+    bench.note(PYTHON_NOTE)
+    return measure(bench, python(bench, await startServers(bench)))
   },
 }

@@ -1,8 +1,10 @@
+import { CLIENT, PAIR } from '#bench/libraries/names.js'
 import { aimsText } from '#bench/publish/aims.js'
 import { comparisonText } from '#bench/publish/compare.js'
 import { busyMs, waitForIdle } from '#bench/publish/idle.js'
 import { replaceRegions } from '#bench/publish/page.js'
 import { PLAN, SCALING_PLAN } from '#bench/publish/plan.js'
+import { librariesTable } from '#bench/publish/ratio-tables.js'
 import { problemsOf, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
@@ -117,11 +119,32 @@ t.test('a comparison lists the figures of either report', async (t) => {
   t.strictSame(cellsOf(text, 'follower, p50'), ['ms', '-', '3', '-'])
 })
 
-t.test('an aim shows its range, and can be relative to the first report', async (t) => {
-  const name = 'Python lock / redis-py lock: lone, client CPU each'
-  const reports = [
-    [1, 2, 3],
-    [1.6, 0.8, 1],
-  ].map((values) => ({ scenarios: [{ scenario: 'libraries', findings: [{ name, values }] }] }) as unknown as Report)
-  t.strictSame(cellsOf(aimsText(reports), 'Python'), ['at most 0.6x', '-', '0.5x (0.4 to 0.8) pass'])
+t.test('an aim shows its range, from either scenario that measures it', async (t) => {
+  const name = 'asyncio take / redis.asyncio script: busy'
+  const reports = Object.entries({ libraries: [0.3, 0.4, 0.5], python: [1.6, 1.2, 1.4] }).map(
+    ([scenario, values]) => ({ scenarios: [{ scenario, findings: [{ name, values }] }] }) as unknown as Report,
+  )
+  t.strictSame(cellsOf(aimsText(reports), 'takes, 64 tasks'), [
+    'at least 1.3x',
+    '0.4x (0.3 to 0.5) FALLS SHORT',
+    '1.4x (1.2 to 1.6) pass',
+  ])
+})
+
+t.test('the table of libraries has the asyncio rows only if the results have them', async (t) => {
+  const names = [...Object.values(CLIENT), ...Object.values(PAIR).map((pair) => pair.join(' / '))]
+  const rowsOf = (measured: readonly string[]): string[] => {
+    const findings = measured.flatMap((name) =>
+      ['busy', 'lone, p50'].map((figure) => ({ name: `${name}: ${figure}`, value: 2, values: [2] })),
+    )
+    return librariesTable({ scenarios: [{ scenario: 'libraries', findings }] } as unknown as Report).split('\n')
+  }
+  const without = rowsOf(names.filter((name) => !name.includes('asyncio')))
+  t.strictSame(
+    rowsOf(names).filter((row) => !without.includes(row)),
+    [
+      '| asyncio lock / redis.asyncio lock | 2 / 2 | 2x | 2 / 2 |',
+      '| asyncio take / redis.asyncio script | 2 / 2 | 2x | 2 / 2 |',
+    ],
+  )
 })
