@@ -20,6 +20,7 @@ from .limits import Assignment, KeyState, Limit, Period, PlanUsage, Subscription
 from .names import lease_name
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, AsyncReservation, Quota, QuotaItem, Reservation
+from .quota_info import QuotaInfo
 from .quota_settings import Plan, QuotaSettings
 from .run_once import RunResult
 from .shards import Shard, ShardWorker
@@ -61,6 +62,7 @@ __all__ = [
     "PoolUpdate",
     "Quota",
     "QuotaExceededError",
+    "QuotaInfo",
     "QuotaItem",
     "QuotaSettings",
     "QuotaUpdate",

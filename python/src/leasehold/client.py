@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import math
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
+from types import EllipsisType
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from ._config.checks import Duration, check_name, check_seconds
@@ -15,6 +16,7 @@ from ._config.secrets import FilePath, Secrets, Settings
 from ._leases.drain import close
 from ._leases.lead import Leader, LeadErrorCallback
 from ._leases.outcomes import Recording
+from ._listing import Listing
 from ._partitions.options import ErrorCallback, Options, PartitionDecision
 from ._partitions.worker import partitions
 from ._quotas.takes import Admission
@@ -26,9 +28,10 @@ from ._transport.transport import Transport
 from .block import AsyncLeaseBlock, LeaseBlock
 from .errors import InvalidArgumentError
 from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Lease, LeaseOptions
-from .lease_info import LeaseInfo, get
+from .lease_info import LeaseInfo, get, lease_info_of, revoke
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, delete_quota, take_all
+from .quota_info import QuotaInfo, get_quota, quota_info_of
 from .quota_settings import QuotaSettings, set_quota
 from .run_once import DAY, RunResult, run_once
 from .updates import PoolUpdate, QuotaUpdate, update_pool, update_quota
@@ -147,6 +150,17 @@ class Client(_ClientBase):
     def get(self, name: str) -> LeaseInfo | None:
         """Reads who holds a lease. Returns None if it is free."""
         return run(get(self._transport, name))
+
+    def list(self, *, prefix: str = "") -> Iterator[LeaseInfo]:
+        """Yields the leases whose names start with `prefix`, in name order. It reads in pages, not from a snapshot."""
+        return (lease_info_of(row) for row in Listing(self._transport, "leases", prefix))
+
+    def revoke(self, name: str, *, token: int | EllipsisType = ...) -> int | None:
+        """Ends every grant of a lease, or only the one with `token`, whoever holds it. Meant for operators.
+
+        Returns the fencing token of the revoked grant (the oldest of several), or None if there was none.
+        """
+        return run(revoke(self._transport, name, token))
 
     def lead(
         self,
@@ -272,6 +286,14 @@ class Client(_ClientBase):
         """Returns a handle to an existing quota, without a request."""
         return Quota(self._transport, name)
 
+    def get_quota(self, name: str) -> QuotaInfo | None:
+        """Reads a quota's settings, version and pause. Returns None if it does not exist."""
+        return run(get_quota(self._transport, name))
+
+    def list_quotas(self, *, prefix: str = "") -> Iterator[QuotaInfo]:
+        """Yields the quotas whose names start with `prefix`, in name order. It reads in pages."""
+        return (quota_info_of(row) for row in Listing(self._transport, "quotas", prefix))
+
     def set_quota(self, name: str, **settings: Unpack[QuotaSettings]) -> int:
         """Creates a quota or replaces all of its settings, and returns its version. Usage is kept."""
         return run(set_quota(self._transport, name, settings))
@@ -345,6 +367,14 @@ class AsyncClient(_ClientBase):
     async def get(self, name: str) -> LeaseInfo | None:
         """See `Client.get`."""
         return await get(self._transport, name)
+
+    def list(self, *, prefix: str = "") -> AsyncIterator[LeaseInfo]:
+        """See `Client.list`. Use it with `async for`."""
+        return (lease_info_of(row) async for row in Listing(self._transport, "leases", prefix))
+
+    async def revoke(self, name: str, *, token: int | EllipsisType = ...) -> int | None:
+        """See `Client.revoke`."""
+        return await revoke(self._transport, name, token)
 
     async def lead(
         self,
@@ -429,6 +459,14 @@ class AsyncClient(_ClientBase):
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""
         return AsyncQuota(self._transport, name)
+
+    async def get_quota(self, name: str) -> QuotaInfo | None:
+        """See `Client.get_quota`."""
+        return await get_quota(self._transport, name)
+
+    def list_quotas(self, *, prefix: str = "") -> AsyncIterator[QuotaInfo]:
+        """See `Client.list_quotas`. Use it with `async for`."""
+        return (quota_info_of(row) async for row in Listing(self._transport, "quotas", prefix))
 
     async def set_quota(self, name: str, **settings: Unpack[QuotaSettings]) -> int:
         """See `Client.set_quota`."""

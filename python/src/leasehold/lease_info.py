@@ -1,14 +1,17 @@
-"""Reads who holds a lease."""
+"""Reads who holds a lease, and revokes it."""
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
+from types import EllipsisType
 from typing import Any, Literal
 
-from ._config.checks import path_of
+from ._config.checks import check_integer, path_of
 from ._transport.call import Call
 from ._transport.transport import Transport
+from .quota_settings import too_old
 
 
 @dataclass(frozen=True)
@@ -44,9 +47,28 @@ async def get(transport: Transport, name: str, superseded: Callable[[], bool] | 
         return None
     if reply.code is not None:
         raise reply.error()
-    body = reply.body
+    return lease_info_of({**reply.body, "name": name})
+
+
+async def revoke(transport: Transport, name: str, token: int | EllipsisType) -> int | None:
+    # None is rejected, or a token that is missing by mistake would revoke every grant.
+    query = "" if token is ... else f"?token={check_integer(token, 'token', 1, 2**53 - 1)}"
+    # Without the idempotency key, a retry would revoke the next holder.
+    headers = {"Idempotency-Key": uuid.uuid4().hex}
+    call = Call("DELETE", path_of("leases", name) + query, None, headers, expect=("token",), logged=True)
+    reply = await transport.send(call)
+    if reply.code == "LEASE_NOT_FOUND":
+        return None
+    if reply.rejects("token"):
+        raise too_old("revoke by token", "0.2.0 or older")
+    if reply.code is not None:
+        raise reply.error()
+    return int(reply.body["token"])
+
+
+def lease_info_of(body: dict[str, Any]) -> LeaseInfo:
     holders = tuple(_holder(row) for row in body.get("holders") or [body])  # Members up to 0.2.0 have no list.
-    count = body.get("holderCount", 1)
+    name, count = body["name"], body.get("holderCount", 1)
     return LeaseInfo(**vars(holders[0]), name=name, waiters=body["waiters"], holders=holders, holder_count=count)
 
 

@@ -146,6 +146,14 @@ def parse_rate(text: str) -> dict[str, int]:
     )
 
 
+def format_rate(rate: Mapping[str, int]) -> str:
+    """The inverse of `parse_rate`."""
+    unit = next(unit for unit in ("d", "h", "m", "s", "ms") if rate["perMs"] % _UNIT_MS[unit] == 0)
+    units = rate["perMs"] // _UNIT_MS[unit]
+    burst = "" if rate["burst"] == rate["tokens"] else f":{rate['burst']}"
+    return f"{rate['tokens']}/{'' if units == 1 else units}{unit}{burst}"
+
+
 def parse_allowance(text: str) -> dict[str, Any]:
     if (match := re.fullmatch(r"([0-9]{1,20})/([a-z]+)", text)) and match[2] in _PERIODS:
         return {"tokens": int(match[1]), "per": _PERIODS[match[2]]}
