@@ -1,4 +1,4 @@
-"""The middleware in Django and FastAPI, under real gunicorn and uvicorn, with TLS to the member."""
+"""The middleware in Django, Flask and FastAPI, under real gunicorn and uvicorn, with TLS to the member."""
 
 import http.client
 import importlib.util
@@ -64,6 +64,16 @@ class FrameworkTest(Case):
         self.assertTrue(all(int(headers["Retry-After"]) > 3600 for status, headers, _ in responses if status == 429))
         self.assertNotIn("Traceback", self.log.read_text())
 
+    def check_login(self):
+        """Concurrent successes wait for each other's refunds, and concurrent failures cannot exceed the limit."""
+
+        def login(status, host):
+            return self.request("/login", f"198.51.100.{host}", status)[0]
+
+        with ThreadPoolExecutor(12) as threads:
+            self.assertEqual(list(threads.map(login, ["200"] * 12, range(12))), [200] * 12, self.log.read_text())
+            self.assertEqual(sorted(threads.map(login, ["401"] * 12, range(12))), [401] * 5 + [429] * 7)
+
     def check_gunicorn(self, *flags):
         self.serve(*GUNICORN, *flags, "web_apps:django_wsgi()")
         self.check_limit()
@@ -98,6 +108,11 @@ class FrameworkTest(Case):
     def test_gunicorn_gevent_preloaded(self):
         self.check_gevent("--preload", "--workers", "2")
 
+    @needs("gunicorn", "flask")
+    def test_flask_login_in_two_workers(self):
+        self.serve(*GUNICORN, "--preload", "--workers", "2", "--threads", "6", "web_apps:flask_login()")
+        self.check_login()
+
     @needs("uvicorn", "django")
     def test_django_under_uvicorn(self):
         self.serve("uvicorn", "--fd", "{}", "--factory", "web_apps:django_asgi")
@@ -110,6 +125,7 @@ class FrameworkTest(Case):
         self.serve("uvicorn", "--fd", "{}", "--factory", "web_apps:fastapi_app")
         self.check_limit()
         self.assertEqual(json.loads(self.request("/events")[2]), ["started"])
+        self.check_login()
         exhausted = {"X-Forwarded-For": "2001:db8::1"}
         url = f"ws://127.0.0.1:{self.port}/socket"
         with connect(url, additional_headers=exhausted, proxy=None, open_timeout=HANG) as websocket:

@@ -53,9 +53,26 @@ def django_asgi():
     return ASGIRateLimit(get_asgi_application(), quota_of(AsyncClient)[1], wait=1, **OPTIONS)
 
 
+def flask_login():
+    from flask import Flask, request
+
+    from leasehold.middleware.flask import rate_limit
+
+    app = Flask(__name__)
+
+    @app.post("/login")
+    @rate_limit(quota_of(Client)[1], key=lambda request: "bob", count=[401], wait=60, timeout=30)
+    def login():
+        return "", int(request.get_data())
+
+    return app
+
+
 def fastapi_app():
-    from fastapi import FastAPI, Request, Response, WebSocket
+    from fastapi import Depends, FastAPI, Request, Response, WebSocket
     from fastapi.responses import StreamingResponse
+
+    from leasehold.middleware.fastapi import enable_rate_limits, rate_limit
 
     client, quota = quota_of(AsyncClient)
 
@@ -66,6 +83,7 @@ def fastapi_app():
         await client.close()
 
     app = FastAPI(lifespan=lifespan)
+    enable_rate_limits(app)
     app.add_middleware(ASGIRateLimit, quota=quota, wait=1, **OPTIONS)
     app.get("/events")(lambda: events)
     app.get("/stream")(lambda: StreamingResponse(chunks(), headers={"content-length": "3"}))
@@ -74,6 +92,13 @@ def fastapi_app():
     async def echo(request: Request):
         body = await request.body()
         return Response(b"" if await request.is_disconnected() else body)
+
+    keys = (lambda request: "bob", lambda request: "everyone")
+    limits = [Depends(rate_limit(quota, key=key, count=[401], wait=60, timeout=30)) for key in keys]
+
+    @app.post("/login", dependencies=limits)
+    async def login(request: Request):
+        return StreamingResponse(chunks(), int(await request.body()))
 
     @app.websocket("/socket")
     async def socket(websocket: WebSocket):

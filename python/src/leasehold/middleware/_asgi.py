@@ -12,7 +12,7 @@ from ..errors import InvalidArgumentError
 from ..quota import AsyncQuota
 from ._limiter import Headers, Limiter, Passed, Rejected
 from ._options import RateLimitOptions
-from ._request import Request
+from ._request import Request, join_headers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -21,8 +21,10 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 Application = Callable[[Message, Receive, Send], Awaitable[None]]
+PassedLimit = tuple[Limiter, Passed, Request]
 
 _READ_AHEAD_MAX = 64 * 1024
+_BODY_TYPES = "http.response.body", "http.response.pathsend", "http.response.zerocopysend"
 
 
 class ASGIRateLimit:
@@ -37,7 +39,7 @@ class ASGIRateLimit:
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             return await self.app(scope, receive, send)
-        limiter, request = self._limiter, self._request(scope)
+        limiter, request = self._limiter, request_of(self._limiter, scope)
         evaluated = await limiter.evaluate(request)
         if not isinstance(evaluated, Take):
             return await self._respond(evaluated, request, receive, send)
@@ -60,21 +62,58 @@ class ASGIRateLimit:
             status, headers, body = await self._limiter.response(verdict, request)
             await send({"type": "http.response.start", "status": status, "headers": _encode(headers)})
             return await send({"type": "http.response.body", "body": body})
+        await call_passed(self.app, request.raw, receive, send, [(self._limiter, verdict, request)])
 
-        async def send_with_headers(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                message = {**message, "headers": _encode(verdict.add_to(_decode(message.get("headers", ()))))}
-            await send(message)
 
-        await self.app(request.raw, receive, send_with_headers)
+def request_of(limiter: Limiter, scope: Message) -> Request:
+    headers = join_headers(_decode(scope.get("headers", ())))
+    peer = client[0] if (client := scope.get("client")) else None
+    return limiter.request(scope["method"], scope["path"], headers, peer, scope)
 
-    def _request(self, scope: Message) -> Request:
-        headers: dict[str, str] = {}
-        for name, value in _decode(scope.get("headers", ())):
-            name = name.lower()
-            headers[name] = f"{headers[name]}{'; ' if name == 'cookie' else ', '}{value}" if name in headers else value
-        peer = client[0] if (client := scope.get("client")) else None
-        return self._limiter.request(scope["method"], scope["path"], headers, peer, scope)
+
+async def call_passed(
+    app: Application, scope: Message, receive: Receive, send: Send, passed: list[PassedLimit]
+) -> None:
+    """Calls the application, which may add to `passed`. Adds their headers to its response, and then ends them."""
+    status: int | None = None
+    headers: Headers = []
+    disconnected = completed = False
+
+    async def end(status: int | None) -> None:
+        while passed:
+            limiter, verdict, request = passed[-1]
+            await limiter.end(verdict, request, status, headers)
+            passed.pop()
+
+    async def watched_receive() -> Message:
+        nonlocal disconnected
+        message = await receive()
+        disconnected = disconnected or message["type"] == "http.disconnect"
+        return message
+
+    async def watched_send(message: Message) -> None:
+        nonlocal status, headers, completed
+        if message["type"] == "http.response.start" and passed:
+            status, headers = message["status"], _decode(message.get("headers", ()))
+            for _, verdict, _ in reversed(passed):
+                headers = verdict.add_to(headers)
+            message = {**message, "headers": _encode(headers)}
+        # Read before the last message is sent, because servers report a disconnect after every complete response.
+        completes = message["type"] in _BODY_TYPES and not message.get("more_body") and not disconnected
+        await send(message)
+        if completes:
+            completed = True
+            await end(status)
+
+    try:
+        await app(scope, watched_receive, watched_send)
+    except Exception:
+        if status is None and not disconnected:
+            await end(500)
+        raise
+    finally:
+        # Starlette cancels the last `send` of a stream once the response is complete, and with it the first `end`.
+        await end(status if completed else None)
 
 
 class _ReadAhead:

@@ -1,4 +1,4 @@
-"""Decides whether a request passes a rate limit, and builds the response if not. ASGI and WSGI share it.
+"""Decides whether a request passes a rate limit, and builds the response if not. All adapters share it.
 
 Denials and outages become responses. Programming errors, and errors from `skip`, `cost` and `key`, are raised, so that
 a request cannot go uncounted.
@@ -11,8 +11,9 @@ import json
 import math
 import re
 import time
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from .._config.checks import check_seconds, log
@@ -25,9 +26,10 @@ from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
 from ._breaker import Backlog, CircuitBreaker
+from ._in_flight import Attempt
 from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
 from ._outage import FORBIDDEN, Policy, choice_for
-from ._request import NO_KEY, Request, RequestHeaders, TrustedProxies, address_key, to_key
+from ._request import NO_KEY, Request, RequestHeaders, Response, TrustedProxies, address_key, join_headers, to_key
 
 Headers = list[tuple[str, str]]
 
@@ -58,6 +60,8 @@ _FAILED = object()
 @dataclass(frozen=True)
 class Passed:
     headers: Mapping[str, str] = field(default_factory=dict)
+    attempt: Attempt | None = None
+    """Set if `count` may refund the request. It must then be ended."""
 
     def add_to(self, headers: Headers) -> Headers:
         """Adds to a response's headers. Its Retry-After is extended if this request took the last token here."""
@@ -118,6 +122,10 @@ class Limiter:
         client = self._proxies.client_of(peer, headers.get("x-forwarded-for"))
         return Request(method, path, RequestHeaders(headers), address_key(client, self._options["ipv6_prefix"]), raw)
 
+    async def decide(self, request: Request) -> Passed | Rejected:
+        evaluated = await self.evaluate(request)
+        return await self.charge(evaluated) if isinstance(evaluated, Take) else evaluated
+
     async def evaluate(self, request: Request) -> Take | Passed | Rejected:
         """Runs the callbacks. Returns what to charge, or the verdict if the cluster is not needed."""
         options = self._options
@@ -167,12 +175,12 @@ class Limiter:
         number = self._backlog.begin()
         try:
             # A probe does not wait for tokens, because other requests depend on its result.
-            sent, admission = await self._admit(take, 0.0 if probing else self.wait)
+            sent, admission, attempt = await self._admit(take, 0.0 if probing else self.wait)
             if probing:
                 self._breaker.succeeded()
                 log.warning("rate limit %s: the cluster decides requests again", self._quota.name)
                 if self.wait and not admission:
-                    sent, admission = await self._admit(take, self.wait)
+                    sent, admission, attempt = await self._admit(take, self.wait)
         except LeaseholdError as error:
             return self._failed(error, started)
         if not admission._failed_open:
@@ -182,6 +190,8 @@ class Limiter:
             await self._read_setting()
         except BaseException:
             refund(self._quota._transport, [(self._quota.name, sent)], admission)
+            if attempt is not None:
+                attempt.end_later(False)
             raise
         if admission._failed_open and self._options["when_unavailable"] == "deny":
             text = "a member without a quorum admits requests despite when_unavailable, because the quota fails open"
@@ -193,7 +203,7 @@ class Limiter:
             headers = {} if admission else {"ratelimit": f'"{name}";r=0;t={seconds}', "retry-after": seconds}
         allowances = [one for one in admission.limits if one.kind == "allowance"]
         if admission:
-            return Passed({} if allowances and isinstance(take, _TakeWithoutPlan) else headers)
+            return Passed({} if allowances and isinstance(take, _TakeWithoutPlan) else headers, attempt)
         detail = f"this key of {name} is blocked" if reason == "blocked" else f"{name} is {reason or 'used up'}"
         if reason is None and (periods := exhausted_in(allowances)):
             if isinstance(take, _TakeWithoutPlan):
@@ -229,18 +239,46 @@ class Limiter:
         headers = [*verdict.headers.items(), ("content-type", content_type), ("content-length", str(len(content)))]
         return status, headers, b"" if request.method == "HEAD" else content
 
-    async def _admit(self, take: Take, wait: float) -> tuple[Take, Admission]:
+    async def end(
+        self, verdict: Passed, request: Request, status: int | None, headers: Iterable[tuple[str, str]] = ()
+    ) -> None:
+        """Ends a request that passed. Without a `status` there is no complete response to judge, and it counts."""
+        if verdict.attempt is None:
+            return
+        if status is None:
+            verdict.attempt.end_later(False)
+        else:
+            await verdict.attempt.end(await self.refunds(status, headers, request))
+
+    async def refunds(self, status: int, headers: Iterable[tuple[str, str]], request: Request) -> bool:
+        """Whether `count` exempts this response."""
+        count = self._options["count"]
+        if count is None or (status == 500 and not self._options["refund_500"]):
+            return False
+        if not callable(count):
+            return status not in count
+        counts = await self._call_or_warn("count", count, Response(status, join_headers(headers)), request, failed=True)
+        if not isinstance(counts, bool):
+            self._warn_of_result("count", counts, "the request is counted; return False to refund it")
+        return counts is False
+
+    async def _admit(self, take: Take, wait: float) -> tuple[Take, Admission, Attempt | None]:
         """Also returns the take that was decided, whose plan a refund must name."""
         try:
-            return take, await self._take(take, wait)
+            return await self._attempt(take, wait)
         except InvalidArgumentError as error:
             if take.plan is None or _NEVER_ADMITTED.search(str(error)):
                 raise
         # The plan may come from the request, or may have just been removed.
-        without_plan = replace(take, plan=None)
-        admission = await self._take(without_plan, wait)
+        decided = await self._attempt(replace(take, plan=None), wait)
         self._warn(f"the quota has no plan {take.plan!r:.40}")
-        return without_plan, admission
+        return decided
+
+    async def _attempt(self, take: Take, wait: float) -> tuple[Take, Admission, Attempt | None]:
+        if self._options["count"] is None:
+            return take, await self._take(take, wait), None
+        attempt = Attempt(self._quota, take, self._timeout)
+        return take, await attempt.admit(wait, partial(self._take, take)), attempt
 
     async def _take(self, take: Take, wait: float) -> Admission:
         """A member that stops can close a connection under a request. Charging a rate twice is better than a 503."""

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Literal, TypedDict
 
 from .._config.checks import Duration, check_seconds
 from .._quotas.takes import TOKENS_MAX, check_integer
 from ..errors import InvalidArgumentError
-from ._request import Request, RequestKey
+from ._request import Request, RequestKey, Response
 
 Body = str | bytes | dict[str, Any] | list[Any]
 
 
 class RateLimitOptions(TypedDict, total=False):
-    """The keyword arguments of both middleware classes. Under ASGI, the callbacks may be async functions."""
+    """The keyword arguments of every rate limit. With an `AsyncClient`, the callbacks may be async functions."""
 
     key: Callable[[Request], RequestKey | Awaitable[RequestKey]] | None
     """Selects the bucket. Default: `request.address`. Pass None for a quota that is not per-key."""
@@ -35,6 +35,15 @@ class RateLimitOptions(TypedDict, total=False):
     """How long a request may wait for tokens. Default: 0."""
     timeout: Duration
     """How long it waits for the cluster's decision, in addition to `wait` and to connecting. Default: 0.25."""
+    count: Collection[int] | Callable[[Response, Request], bool | Awaitable[bool]] | None
+    """The statuses that count against the limit, or a function that returns whether a response does. Default: all.
+
+    Every request is charged before it is handled, and refunded afterward, so concurrent requests cannot exceed the
+    limit. While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get Retry-After: 1.
+    A request whose response is cut short always counts.
+    """
+    refund_500: bool
+    """Lets `count` decide about status 500. Set it only if a 500 never reveals whether a guess was right."""
     when_unavailable: Literal["allow", "deny"] | None
     """Whether a request without a decision passes or gets 503. Default: as the quota was last seen, or 503."""
     when_missing: Literal["error", "deny", "allow"]
@@ -57,6 +66,8 @@ _DEFAULTS: RateLimitOptions = {
     "without_key": None,
     "wait": 0.0,
     "timeout": 0.25,
+    "count": None,
+    "refund_500": False,
     "when_unavailable": None,
     "when_missing": "error",
     "when_forbidden": None,
@@ -91,7 +102,25 @@ def check_options(given: RateLimitOptions, blocking: bool) -> RateLimitOptions:
         raise InvalidArgumentError('wait=inf outlasts every outage, so when_unavailable="allow" cannot apply')
     if options["key"] is None and options["plan"] is not None:
         raise InvalidArgumentError("plan needs a per-key quota, but key is None; remove one of them")
+    _check_count(options)
     return options
+
+
+def _check_count(options: RateLimitOptions) -> None:
+    count, refund_500 = options["count"], options["refund_500"]
+    if not isinstance(refund_500, bool):
+        raise InvalidArgumentError(f"refund_500 must be True or False; got {refund_500!r:.80}")
+    if count is None:
+        if refund_500:
+            raise InvalidArgumentError("refund_500 needs count, such as count=[401]")
+        return
+    statuses = count if isinstance(count, list | tuple | set | frozenset | range) else ()
+    if not (callable(count) or (statuses and all(isinstance(one, int) and 200 <= one <= 599 for one in statuses))):
+        raise InvalidArgumentError(f"count must be a function, or HTTP statuses such as [401, 403]; got {count!r:.80}")
+    if options["key"] is None:
+        raise InvalidArgumentError(
+            'count needs a key, because only a per-key quota can refund; for one bucket, use key=lambda request: "all"'
+        )
 
 
 def ineffective_options(options: RateLimitOptions) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
-from collections.abc import Mapping, MutableMapping, Sequence
+from collections.abc import Iterable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any
@@ -20,6 +20,7 @@ RequestKey = Key | tuple[Key | None, ...] | list[Key | None] | None
 """A key or its parts. None or a blank value means no key."""
 
 NO_KEY = "(no key)"
+MARKER_PREFIX = "(in flight) "  # Of the keys with which `count` marks requests in flight.
 _WITH_PORT = re.compile(r"\[([^\]]*)\](?::\d+)?|([\d.]+):\d+")
 
 
@@ -61,6 +62,25 @@ class Request:
     """The client's address as a key: see `address_key` and the option `trusted_proxies`."""
     raw: MutableMapping[str, Any] = field(repr=False)
     """The ASGI scope or the WSGI environ, with whatever outer middleware has added."""
+    native: Any = field(default=None, repr=False)
+    """Under the limit of a route, the framework's own request. Otherwise None."""
+
+
+@dataclass(frozen=True)
+class Response:
+    """An HTTP response, without its body, as the `count` callback sees it."""
+
+    status: int
+    headers: Mapping[str, str] = field(repr=False)
+    """Case-insensitive, with lowercase names. The values of a repeated header are separated by commas."""
+
+
+def join_headers(headers: Iterable[tuple[str, str]]) -> RequestHeaders:
+    joined: dict[str, str] = {}
+    for name, value in headers:
+        name = name.lower()
+        joined[name] = f"{joined[name]}{'; ' if name == 'cookie' else ', '}{value}" if name in joined else value
+    return RequestHeaders(joined)
 
 
 def address_key(address: str | None, ipv6_prefix: int = 64) -> str | None:
@@ -128,8 +148,9 @@ def to_key(value: RequestKey) -> str | None:
         return None
     # The separator is escaped, so that a caller who controls one part cannot reach another caller's bucket.
     text = parts[0] if len(parts) == 1 else ", ".join(part.replace("%", "%25").replace(",", "%2C") for part in parts)
-    # The Node.js middleware keeps its own buckets under this prefix.
-    if is_valid_key(text) and not text.startswith("(in flight) "):
-        return text
+    return text if is_valid_key(text) and not text.startswith(MARKER_PREFIX) else hash_key(text)
+
+
+def hash_key(text: str) -> str:
     digest = hashlib.sha256(text.encode("utf-16-le", "surrogatepass")).digest()
     return f"sha256:{base64.urlsafe_b64encode(digest).decode().rstrip('=')}"

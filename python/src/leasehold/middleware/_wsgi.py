@@ -1,16 +1,15 @@
-"""The WSGI adapter. It returns the application's own iterable, so streaming, `close()` and sendfile keep working."""
+"""The WSGI adapter. Without `count`, it returns the application's own iterable, so that sendfile keeps working."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from .._quotas.takes import Take
 from .._runtime.core import run
 from ..errors import InvalidArgumentError
 from ..quota import Quota
-from ._limiter import Headers, Limiter, Rejected
+from ._limiter import Headers, Limiter, Passed, Rejected
 from ._options import RateLimitOptions
 from ._request import Request
 
@@ -31,9 +30,8 @@ class WSGIRateLimit:
         self._limiter = Limiter(quota._quota, options, blocking=True)
 
     def __call__(self, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
-        limiter, request = self._limiter, self._request(environ)
-        evaluated = run(limiter.evaluate(request))
-        verdict = run(limiter.charge(evaluated)) if isinstance(evaluated, Take) else evaluated
+        limiter, request = self._limiter, request_of(self._limiter, environ)
+        verdict = run(limiter.decide(request))
         if isinstance(verdict, Rejected):
             status, headers, body = run(limiter.response(verdict, request))
             start_response(f"{status} {HTTPStatus(status).phrase}", headers)
@@ -42,15 +40,56 @@ class WSGIRateLimit:
         def start(status: str, headers: Headers, exc_info: Any = None) -> Callable[[bytes], object]:
             return start_response(status, verdict.add_to(headers), exc_info)
 
-        return self.app(environ, start)
+        if verdict.attempt is None:
+            return self.app(environ, start)
+        return _CountedResponse(limiter, verdict, request).call(self.app, environ, start)
 
-    def _request(self, environ: dict[str, Any]) -> Request:
-        headers = {
-            name.removeprefix("HTTP_").replace("_", "-").lower(): value
-            for name, value in environ.items()
-            if name.startswith("HTTP_") or (name in ("CONTENT_TYPE", "CONTENT_LENGTH") and value)
-        }
-        # WSGI presents the bytes of the path as Latin-1.
-        path = (environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")).encode("latin-1", "replace")
-        method, peer = environ["REQUEST_METHOD"], environ.get("REMOTE_ADDR")
-        return self._limiter.request(method, path.decode(errors="replace"), headers, peer, environ)
+
+class _CountedResponse:
+    """Calls the application, and ends the request by its response when the server closes that."""
+
+    def __init__(self, limiter: Limiter, verdict: Passed, request: Request) -> None:
+        self._limiter, self._verdict, self._request = limiter, verdict, request
+        self._status: int | None = None
+        self._headers: Headers = []
+        self._body: Iterable[bytes] = ()
+        self._is_complete = False
+
+    def call(self, app: Application, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
+        def start(status: str, headers: Headers, exc_info: Any = None) -> Callable[[bytes], object]:
+            self._status, self._headers = int(status[:3]), headers
+            return start_response(status, headers, exc_info)
+
+        try:
+            self._body = app(environ, start)
+        except BaseException as error:
+            self._end(500 if isinstance(error, Exception) and self._status is None else None)
+            raise
+        return self
+
+    def __iter__(self) -> Iterator[bytes]:
+        for chunk in self._body:  # noqa: UP028 (`yield from` would close the body a second time.)
+            yield chunk
+        self._is_complete = True
+
+    def close(self) -> None:
+        try:
+            if hasattr(self._body, "close"):
+                self._body.close()
+        finally:
+            self._end(self._status if self._is_complete else None)
+
+    def _end(self, status: int | None) -> None:
+        run(self._limiter.end(self._verdict, self._request, status, self._headers))
+
+
+def request_of(limiter: Limiter, environ: dict[str, Any]) -> Request:
+    headers = {
+        name.removeprefix("HTTP_").replace("_", "-").lower(): value
+        for name, value in environ.items()
+        if name.startswith("HTTP_") or (name in ("CONTENT_TYPE", "CONTENT_LENGTH") and value)
+    }
+    # WSGI presents the bytes of the path as Latin-1.
+    path = (environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")).encode("latin-1", "replace")
+    method, peer = environ["REQUEST_METHOD"], environ.get("REMOTE_ADDR")
+    return limiter.request(method, path.decode(errors="replace"), headers, peer, environ)

@@ -1,0 +1,53 @@
+"""What the decorators for Flask and Django share."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
+from typing import Any, TypeVar
+
+from ..errors import InvalidArgumentError
+from ._in_flight import Attempt
+from ._limiter import Passed
+
+T = TypeVar("T")
+
+
+def check_view(view: object, for_classes: str) -> None:
+    if isinstance(view, type):
+        raise InvalidArgumentError(f"rate_limit cannot decorate the class {view.__name__}; {for_classes}")
+    if not callable(view):
+        raise InvalidArgumentError(f"rate_limit decorates a view function; got {type(view).__name__}")
+
+
+def add_headers(verdict: Passed, headers: Any) -> None:
+    """Extends a response's headers, which have one value for each name, and may have those of another limit."""
+    earlier = [(name, headers[name]) for name in ("ratelimit", "ratelimit-policy", "retry-after") if name in headers]
+    merged = verdict.add_to(earlier)
+    for name in dict(merged):
+        headers[name] = ", ".join(value for other, value in merged if other == name)
+
+
+class RefundedStream(Iterable[T]):
+    """A response's body, whose request is refunded only if all of it is sent."""
+
+    def __init__(self, chunks: Iterable[T], attempt: Attempt) -> None:
+        self._chunks, self._attempt = chunks, attempt
+
+    def __iter__(self) -> Iterator[T]:
+        for chunk in self._chunks:  # noqa: UP028 (`yield from` would close them a second time.)
+            yield chunk
+        self._attempt.end_later(True)
+
+    def close(self) -> None:
+        self._attempt.end_later(False)
+        if hasattr(self._chunks, "close"):
+            self._chunks.close()
+
+
+async def refunded_async_stream(chunks: AsyncIterable[T], attempt: Attempt) -> AsyncIterator[T]:
+    try:
+        async for chunk in chunks:
+            yield chunk
+        attempt.end_later(True)
+    finally:
+        attempt.end_later(False)
