@@ -1,14 +1,19 @@
-/** Runs the Python client's tests, ruff and mypy, and installs the package from a wheel and from a Git URL. */
+/** Runs the Python client's tests, ruff and mypy, and installs the package with pip and with uv. */
 
 import { execFile, spawnSync } from 'node:child_process'
-import { cpSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { MAIN } from '#bench/system/main-path.js'
 import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
+import { blocksOf } from '../tour/blocks.js'
+import { modulesMissing } from '../tour/programs.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')
+/** The reasons of the unit tests that are skipped on the oldest Python, which the test tools have. */
+const NEEDS_NEWER_PYTHON = ['tasks do not count their cancellations']
 
 /** The reason to skip, or false if the command succeeds. */
 function missing(what: string, program: string, ...args: string[]): string | false {
@@ -38,11 +43,13 @@ const noSetuptools = missing(
 let skip = noPython
 await t.test('the unit tests pass against real members', { skip }, async (t) => {
   const env = { PYTHONPATH: join(PROJECT, 'src') }
-  const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-s', 'tests'], PROJECT, env)
+  const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-v', '-s', 'tests'], PROJECT, env)
   t.match(output, /^Ran [1-9]\d+ tests/m)
-  const skip =
-    output.includes('skipped=') && 'some need Linux, openssl or the Python tools: run scripts/install-test-tools.sh'
-  await t.test('none was skipped', { skip }, async (t) => t.match(output, /^OK$/m))
+  const reasons = [...output.matchAll(/\bskipped ['"](.*)['"]$/gm)].map((found) => found[1]!)
+  const unexpected = [...new Set(reasons)].filter((reason) => !NEEDS_NEWER_PYTHON.includes(reason))
+  await t.test('none was skipped, except for a newer Python', { skip: unexpected.join('; ') || false }, async (t) => {
+    t.match(output, new RegExp(reasons.length === 0 ? '^OK$' : `^OK \\(skipped=${reasons.length}\\)$`, 'm'))
+  })
 })
 
 skip = missing('ruff', 'ruff', '--version')
@@ -87,4 +94,39 @@ print(leasehold.__version__, importlib.metadata.distribution('leasehold').read_t
       `${version} ${readFileSync(join(ROOT, 'LICENSE'), 'utf8')}`,
     )
   }
+})
+
+skip = noPython || noSetuptools || missing('uv', 'uv', '--version') || modulesMissing('pytest')
+await t.test("a new project adds the wheel with uv, offline, and passes the guide's tests", { skip }, async (t) => {
+  const work = scratch(t)
+  const [source, bin, project] = [join(work, 'source'), join(work, 'bin'), join(work, 'project')]
+  cpSync(PROJECT, source, { recursive: true, filter: (path) => !/_cache|__pycache__/.test(path) })
+  mkdirSync(bin)
+  writeFileSync(join(bin, 'leasehold'), `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@"\n`, { mode: 0o755 })
+  const python = (await run(t, ['python3', '-c', 'import sys; print(sys.executable)'])).trim()
+  const env = {
+    PATH: `${bin}:${process.env.PATH}`,
+    UV_OFFLINE: '1',
+    UV_NO_CONFIG: '1',
+    UV_CACHE_DIR: join(work, 'cache'),
+    LEASEHOLD_TEST_SERVER: '',
+  }
+  await run(t, ['uv', 'build', '--wheel', '--no-build-isolation', '--python', python, '-o', '../wheels'], source, env)
+  await run(t, ['uv', 'init', '--bare', '--python', python, 'project'], work, env)
+  const wheel = join(work, 'wheels', readdirSync(join(work, 'wheels')).find((name) => name.endsWith('.whl'))!)
+  await run(t, ['uv', 'add', '--python', python, wheel], project, env)
+
+  // pytest cannot be downloaded, so it comes from the test tools.
+  const tools = await run(t, [python, '-c', 'import pytest; print(pytest.__path__[0])'])
+  const withPytest = { ...env, PYTHONPATH: join(tools.trim(), '..') }
+  const pytest = ['uv', 'run', 'python', '-m', 'pytest', '-q']
+  writeFileSync(join(project, 'test_plain.py'), 'import sys\ndef test(): assert "leasehold" not in sys.modules\n')
+  t.match(await run(t, pytest, project, withPytest), /^1 passed/m, 'installing the package does not load it')
+  rmSync(join(project, 'test_plain.py'))
+
+  const guide = blocksOf(readFileSync(join(ROOT, 'docs/guides/testing-your-service.md'), 'utf8'))
+  for (const { text } of guide.filter(({ language }) => language === 'python'))
+    for (const file of text.split(/^(?=# \w+\.py$)/m)) writeFileSync(join(project, /\w+\.py/.exec(file)![0]), file)
+  t.match(await run(t, [...pytest, 'test_reports.py'], project, withPytest), /^2 passed/m)
+  t.match(await run(t, ['uv', 'run', 'python', '-m', 'unittest', 'test_jobs'], project, env), /^Ran 1 test/m)
 })

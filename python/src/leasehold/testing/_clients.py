@@ -1,0 +1,140 @@
+"""Connects every client of this process to the test server. No other module here uses the clients' internals.
+
+An application creates its client, quota handles and middleware on import, so they are changed in place.
+
+Invariants: a client's earlier cluster gets no request from here, and a redirected client never returns to it, because
+a thread that a test has left behind could then reach production.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import gc
+import math
+import weakref
+from typing import Any, TypeVar
+
+from .._config.endpoint import Endpoint
+from .._config.secrets import Secrets, Settings
+from .._leases.drain import Drain
+from .._runtime.clock import Clock
+from .._runtime.core import Runtime, lock, run
+from .._transport.backoff import RetryBudget
+from .._transport.transport import Transport
+from ..errors import LeaseLostError
+from ..lease import Grant
+from ..middleware._limiter import Limiter
+from ..pool import AsyncPool
+
+T = TypeVar("T")
+
+_TRACKED = (Transport, Limiter, AsyncPool)
+_initialize_transport = Transport.__init__
+_instances: weakref.WeakSet[object] = weakref.WeakSet()
+_url: str | None = None
+
+
+def redirect(url: str) -> None:
+    """Makes all clients, also closed ones and future ones, like new clients of `url`."""
+    global _url
+    _track_instances()
+    _url = url
+    for transport in _all(Transport):
+        _reinitialize(transport, url)
+    for pool in _all(AsyncPool):
+        pool._map, pool._etag, pool._order, pool._confirmed_at = None, None, (0, 0, 0), -math.inf
+    for limiter in _all(Limiter):
+        limiter._policy = "unknown"
+        if limiter._read_setting_at < math.inf:
+            limiter._read_setting_at = -math.inf
+    forget_outage()
+
+
+def detach() -> None:
+    """Closes the redirected clients. Future ones use their own endpoints."""
+    global _url
+    _url = None
+    for transport in _all(Transport):
+        transport.disconnect()
+
+
+def forget_outage() -> None:
+    """Refills the retry budgets and closes the circuit breakers."""
+    for transport in _all(Transport):
+        transport.state.budget = RetryBudget()
+    for limiter in _all(Limiter):
+        limiter._breaker.succeeded()
+
+
+def end_work() -> None:
+    """Ends the loops, waits and leases that a test has left behind, as `close(drain=0)` does."""
+    transports = _all(Transport)
+    for transport in transports:
+        activity = transport.activity
+        if (activity.running() or activity.held()) and activity.set_drain(drain := Drain(transport, 0)):
+            drain.start()
+    for transport in transports:
+        if transport.activity.drain is not None:
+            run(transport.activity.drain.join(Runtime()))
+        run(transport.refunds.flush(Runtime()))
+        transport.disconnect()
+
+
+def check_revocation(name: str) -> None:
+    """Makes the holders of a lease ask the server now, instead of at their next renewal."""
+    for transport in _all(Transport):
+        for grant in transport.activity.held():
+            if isinstance(grant, Grant) and grant.name == name and not transport.closed:
+                with contextlib.suppress(LeaseLostError):
+                    run(grant.check_revocation())
+
+
+def _reinitialize(old: Transport, url: str) -> None:
+    endpoints = [Endpoint(url, "the test server's URL")]
+    secrets = Secrets(Settings(None, None, None, None, None, None, None), tls=False)
+    with lock():
+        old.disconnect()
+        _initialize_transport(
+            old,
+            old._new_runtime,
+            endpoints,
+            secrets,
+            None,
+            old.name,
+            old._holder,
+            old.timeout,
+            Clock(old.clock._drift),
+            old.record_error_messages,
+        )
+
+
+def _all(kind: type[T]) -> list[T]:
+    with lock():
+        return [one for one in _instances if isinstance(one, kind)]
+
+
+@functools.cache
+def _track_instances() -> None:
+    """Finds the existing instances, and wraps the constructors. A program without a test server pays nothing."""
+
+    def wrap(kind: Any) -> None:
+        initialize = kind.__init__
+
+        @functools.wraps(initialize)
+        def tracked(self: object, *args: object, **options: object) -> None:
+            initialize(self, *args, **options)
+            with lock():
+                _instances.add(self)
+                if isinstance(self, Transport) and _url is not None:
+                    _reinitialize(self, _url)
+
+        kind.__init__ = tracked
+
+    for kind in _TRACKED:
+        wrap(kind)
+    gc.unfreeze()  # `get_objects` omits what an application has frozen before a fork.
+    # `isinstance` would evaluate lazy proxies, such as Django's settings.
+    found = [one for one in gc.get_objects() if issubclass(type(one), _TRACKED)]
+    with lock():
+        _instances.update(found)

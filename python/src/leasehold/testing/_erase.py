@@ -1,0 +1,57 @@
+"""Empties a running server through its HTTP API, which is much faster than starting a new one.
+
+By design, no request ends a lock delay or refills a shared quota, even a deleted one. Those need a new cluster.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .._config.checks import path_of
+from ._process import PRINCIPAL, ServerProcess
+
+_ROUNDS_MAX = 10  # A revocation passes a lease to its next waiter, and a quota's children must go first.
+_PROBE_BURST = 1_000_000_000
+
+
+class Eraser:
+    """Belongs to one cluster."""
+
+    def __init__(self, server: ServerProcess) -> None:
+        self._server = server
+        self._after = ""
+
+    def erase(self) -> bool:
+        """Returns False if something is left."""
+        deleted = self._quotas_deleted_by_tests()
+        # Jobs come after leases, because a revocation records an outcome.
+        for kind in ("leases", "jobs", "pools", "quotas"):
+            for _ in range(_ROUNDS_MAX):
+                page = self._server.request("GET", f"/v1/{kind}?limit=1000")
+                if not page[kind] and page["next"] is None:
+                    break
+                for one in page[kind]:
+                    self._server.request("DELETE", path_of(kind, one["name"]), allow=(404, 409))
+                    if kind == "quotas":
+                        deleted.add(one["name"])
+            else:
+                return False
+        return all(self._starts_full(name) for name in deleted)
+
+    def _quotas_deleted_by_tests(self) -> set[str]:
+        events: list[dict[str, Any]] = []
+        while True:
+            page = self._server.request("GET", f"/v1/history?type=quotaDeleted&limit=1000{self._after}")
+            events += page["events"]
+            if cursor := page["next"] or page["head"]:
+                self._after = f"&after={cursor}"
+            if page["next"] is None:
+                return {event["name"] for event in events if event["principal"] != PRINCIPAL}
+
+    def _starts_full(self, quota: str) -> bool:
+        """Whether a new quota of this name would inherit nothing. It also erases usage that a delete has kept."""
+        path = path_of("quotas", quota)
+        self._server.request("PUT", path, {"bandwidths": [{"tokens": 1, "perMs": 86_400_000, "burst": _PROBE_BURST}]})
+        available: int = self._server.request("GET", path)["available"]
+        self._server.request("DELETE", path)
+        return available == _PROBE_BURST

@@ -1,0 +1,3 @@
+import service  # noqa: F401
+
+pytest_plugins = ["leasehold.testing.plugin"]
