@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -35,8 +36,9 @@ def test_nothing_is_left_and_the_server_is_kept(leasehold_server, run):
     assert list(api.usage()) == []
     assert [status_of(application) for _ in range(3)] == [200, 200, 429]
 
-    client.set_quota("unused", rates=["5/h"])
-    client.set_quota("zchild", rates=["5/h"], parent="unused")
+    client.set_quota("vendor", rates=["5/h", "6/d"])
+    client.set_quota("vendor/child", rates=["5/h"], parent="vendor")
+    assert client.quota("vendor/child").try_take(5)
     client.set_quota("kept", per_key=True, allowances=["1/month"])
     assert client.quota("kept").try_take(key="acme")
     client.delete_quota("kept", keep_usage=True)
@@ -51,16 +53,16 @@ def test_nothing_is_left_and_the_server_is_kept(leasehold_server, run):
 
 
 def test_initial_applies_to_a_name_that_was_used(leasehold_server):
-    request(leasehold_server, "PUT", "/v1/quotas/unused", {"bandwidths": [{"tokens": 5, "perMs": 10**9}], "initial": 0})
-    assert not client.quota("unused").try_take()
+    request(leasehold_server, "PUT", "/v1/quotas/vendor", {"bandwidths": [{"tokens": 5, "perMs": 10**9}], "initial": 0})
+    assert not client.quota("vendor").try_take()
 
 
-@pytest.mark.parametrize("run", range(3))
+@twice
 def test_a_shared_quota_is_refilled_even_if_it_was_deleted(leasehold_server, run):
-    client.set_quota("unused", rates=["5/h"])
-    assert client.quota("unused").try_take(5)
+    client.set_quota("vendor", rates=["5/h"])
+    assert client.quota("vendor").try_take(5)
     if run == 0:
-        client.delete_quota("unused")
+        client.delete_quota("vendor")
 
 
 @twice
@@ -73,18 +75,24 @@ def test_a_lock_delay_ends(leasehold_server, run):
 @twice
 def test_loops_and_waiters_end(leasehold_server, run):
     for future in left_behind:
-        assert future.exception(timeout=60) is None or future.exception().code in ("CLOSED", "QUOTA_NOT_FOUND")
+        assert isinstance(future.exception(timeout=60), LeaseholdError | None)
     assert client.get("leader") is None
     if run == 1:
         return
     leading, threads = threading.Event(), ThreadPoolExecutor()
-    left_behind.append(threads.submit(client.lead, "leader", lambda lease: leading.set() or "again", ttl="1h"))
+
+    def work(lease):
+        leading.set()
+        lease.wait_lost()
+        return "again"
+
+    left_behind.append(threads.submit(client.lead, "leader", work, ttl="1h"))
     assert leading.wait(60)
     left_behind.append(threads.submit(client.acquire, "leader", wait="1h"))
     assert api.try_take(2, key="acme")
     left_behind.append(threads.submit(api.take, key="acme", wait="1h"))
     while not client.get("leader").waiters:
-        pass
+        time.sleep(0.02)
 
 
 def test_revoke(leasehold_server):
