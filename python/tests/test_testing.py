@@ -12,7 +12,7 @@ from pathlib import Path
 from support import HANG, ROOT, temporary_directory, until
 from test_frameworks import needs
 
-COMMAND = shlex.join(["node", str(ROOT / "server/dist/cli/main.js")])
+COMMAND = shlex.join(["node", str(ROOT / "dist/cli/main.js")])
 PROJECT = Path(__file__).parent / "programs/tested_project"
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "-W", "error")
 

@@ -47,7 +47,8 @@ await t.test('the unit tests pass against real members', { skip }, async (t) => 
   t.match(output, /^Ran [1-9]\d+ tests/m)
   const reasons = [...output.matchAll(/\bskipped ['"](.*)['"]$/gm)].map((found) => found[1]!)
   const unexpected = [...new Set(reasons)].filter((reason) => !NEEDS_NEWER_PYTHON.includes(reason))
-  await t.test('none was skipped, except for a newer Python', { skip: unexpected.join('; ') || false }, async (t) => {
+  const skip = unexpected.length > 0 && unexpected.join('; ')
+  await t.test('none was skipped, except for a newer Python', { skip }, async (t) => {
     t.match(output, new RegExp(reasons.length === 0 ? '^OK$' : `^OK \\(skipped=${reasons.length}\\)$`, 'm'))
   })
 })

@@ -22,7 +22,7 @@ from .._runtime.clock import Clock
 from .._runtime.core import Runtime, lock, run
 from .._transport.backoff import RetryBudget
 from .._transport.transport import Transport
-from ..errors import LeaseLostError
+from ..errors import LeaseholdError, LeaseLostError
 from ..lease import Grant
 from ..middleware._limiter import Limiter
 from ..pool import AsyncPool
@@ -72,6 +72,10 @@ def end_work() -> None:
     transports = _all(Transport)
     for transport in transports:
         activity = transport.activity
+        for grant in activity.held():
+            if not grant.has_owner and not grant.blocks:  # A drain would warn about it.
+                with contextlib.suppress(LeaseholdError):
+                    run(grant.release(math.inf, background=True))
         if (activity.running() or activity.held()) and activity.set_drain(drain := Drain(transport, 0)):
             drain.start()
     for transport in transports:
