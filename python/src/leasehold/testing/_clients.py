@@ -110,6 +110,7 @@ def _reinitialize(old: Transport, url: str) -> None:
             old.timeout,
             Clock(old.clock._drift),
             old.record_error_messages,
+            old.uses_sessions,
         )
 
 
