@@ -16,6 +16,7 @@ from .._transport.backoff import jitter
 from .._transport.call import Abort
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Acquisition, Decision, Grant
+from .process_exit import run_until_exit
 from .term import Term
 from .watch import Work
 
@@ -45,13 +46,23 @@ class Leader:
         self._needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
         self._on_error = None if on_error is None else Callback("on_error", on_error, ["error"], is_async, True)
         self._failures = 0  # Terms that an exception has ended since a round last returned.
+        self._is_async, self._is_exiting = is_async, False
+        self._abort = Abort()  # That of the latest campaign.
 
     async def run(self) -> None:
-        await self._activity.run_loop(Operation("lead", self._name), self._run)
+        operation = Operation("lead", self._name)
+        if self._is_async:
+            await self._activity.run_loop(operation, self._run)
+        else:
+            await run_until_exit(self._transport, operation, self._run, self._stop_at_exit)
+
+    def _stop_at_exit(self) -> None:
+        self._is_exiting = True
+        self._abort.request()
 
     @property
     def _stopping(self) -> bool:
-        return self._activity.draining or (self._stop is not None and self._stop.is_set())
+        return self._is_exiting or self._activity.draining or (self._stop is not None and self._stop.is_set())
 
     def _is_caused_by_drain(self, error: BaseException) -> bool:
         if not (self._activity.closing and isinstance(error, LeaseholdError)):
@@ -87,6 +98,7 @@ class Leader:
 
     async def _campaign(self) -> Grant | None:
         abort, waiting = Abort(), True
+        self._abort = abort
 
         def poll_stop() -> None:
             with lock():

@@ -14,6 +14,7 @@ import time
 from functools import partial
 
 from .._leases.outcomes import TIMEOUT, Recorded
+from .._leases.process_exit import run_until_exit
 from .._runtime.core import lock
 from .._runtime.stalls import SupersededError
 from .._transport.activity import Operation
@@ -39,8 +40,22 @@ _ABSENT = "nothing succeeds on it, so it has left the group to let others try, a
 
 
 async def partitions(transport: Transport, options: Options) -> None:
-    # The worker's jobs copy the context, so it is created inside the operation.
-    await transport.activity.run_loop(Operation("partitions", options.name), lambda: Worker(transport, options).run())
+    operation = Operation("partitions", options.name)
+    worker: Worker | None = None
+
+    async def run() -> None:
+        nonlocal worker
+        worker = Worker(transport, options)  # Its jobs copy the context, so it is created inside the operation.
+        await worker.run()
+
+    def stop() -> None:
+        if worker is not None:
+            worker.stop()
+
+    if options.is_async:
+        await transport.activity.run_loop(operation, run)
+    else:
+        await run_until_exit(transport, operation, run, stop)
 
 
 class Worker:
