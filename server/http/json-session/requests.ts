@@ -2,6 +2,7 @@
  * Decodes the request of a JSON session as the operation that the same request over HTTP would submit, with the same
  * identity. That lets the cluster deduplicate a retry or a cancel that arrives over HTTP.
  */
+import { isUtf8 } from 'node:buffer'
 import {
   checkCommand,
   checkInteger,
@@ -22,7 +23,6 @@ import type { Context } from '../context.js'
 import { requestTokenOf, SEQUENCE_KEY_PREFIX, scopedTakeKey } from '../dispatch/request-identity.js'
 import type { TakeOperation } from '../dispatch/request-types.js'
 import type { CommandOf } from '../dispatch/result-bodies.js'
-import { parseJson } from '../request/content-negotiation.js'
 import { AcquireBody, TokenBody } from '../schemas/common.js'
 import { TakeBody, TakeManyBody } from '../schemas/quota.js'
 
@@ -50,9 +50,17 @@ const BODIES = {
   release: checker(TokenBody),
 }
 
+/** `parseJson` would add a tenth to a take's cost. Its checks matter only where a proxy reads the same body. */
+function parse(message: Buffer): unknown {
+  try {
+    if (isUtf8(message)) return JSON.parse(message.toString())
+  } catch {}
+  throw invalidArgument('a request must be JSON in UTF-8')
+}
+
 /** Throws ProtocolError for whatever is left to HTTP: a request that is invalid, is not permitted, or may wait. */
-export function decodeRequest(context: Context, auth: AuthContext, message: Uint8Array): SessionRequest {
-  const fields = parseJson(message, context.limits.bodyDepthMax + 1)
+export function decodeRequest(context: Context, auth: AuthContext, message: Buffer): SessionRequest {
+  const fields = parse(message)
   if (!Array.isArray(fields) || fields.length !== 6) throw invalidArgument('a request must be an array of 6 fields')
   const [kind, name, remainingMs, key, clusterId, body] = fields as unknown[]
   if (key !== null && (typeof key !== 'string' || key === '')) throw invalidArgument('the key must be text or null')

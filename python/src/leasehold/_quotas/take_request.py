@@ -19,6 +19,7 @@ import time
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
+from json.encoder import encode_basestring_ascii as quoted
 from typing import Any
 
 from .._config.checks import path_of
@@ -42,6 +43,8 @@ _NOT_SENT = Call("POST", "", attempts=0)
 class TakeRequest:
     """`many` selects the route for several quotas."""
 
+    _encoded_body: str | None = None
+
     def __init__(
         self,
         transport: Transport,
@@ -61,6 +64,8 @@ class TakeRequest:
             name, take = items[0]
             self._names, self._is_estimate, self._body = (name,), take.is_estimate, _fields(take)
             self._path, self._operation = _take_path(name), ("take", name)
+            if take.key is not None and take.plan is None and not take.is_estimate:
+                self._encoded_body = f'{{"cost":{take.cost},"key":{quoted(take.key)}}}'
         self._call = _NOT_SENT
         self._admission: Admission | None = None
         """Set once the outcome is known."""
@@ -114,6 +119,7 @@ class TakeRequest:
         call = Call("POST", self._path, body, headers, ("taken",))
         call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
         call.observer, call.current_headers = self._observer, self._current_headers
+        call.encoded_body = self._encoded_body
         self._call = call
         return call
 
@@ -143,6 +149,8 @@ class TakeRequest:
         """Members up to 0.4.0 do not send `whenUnavailable`, and show it only by failing open."""
         known, name = self._transport.fails_open, self._names[0]
         setting = "allow" if reply.body.get("how") == "unavailable" else reply.body.get("whenUnavailable")
+        if setting is not None and known.get(name) is (setting == "allow") and len(known) < _KNOWN_QUOTAS_MAX:
+            return  # The order matters only once there is something to evict.
         with lock():
             if reply.code == "QUOTA_NOT_FOUND":
                 known.pop(name, None)

@@ -98,6 +98,8 @@ def is_valid_key(text: str) -> bool:
 
 
 def check_key(key: Key) -> str:
+    if type(key) is str and key.isascii() and 0 < len(key) <= _KEY_BYTES_MAX:
+        return key
     if not is_valid_key(text := key_text(key)):
         raise InvalidArgumentError(f"key must be 1 to {_KEY_BYTES_MAX} bytes of UTF-8; got {text!r:.40}")
     return text
@@ -118,20 +120,21 @@ def admission_of(reply: Reply) -> Admission:
     get, how = body.get, body.get("how")
     # The constructor of a frozen dataclass would take a tenth of a take's time.
     admission = object.__new__(Admission)
-    admission.__dict__.update(
-        admitted=reply.code is None,
-        charged=get("taken", 0) if how in ("key", "exact") or "takenAtMs" in body else 0,
-        remaining=get("remaining", 0),
-        limit=get("limit", 0),
-        reset=get("resetMs", 0) / 1000,
-        retry_after=0.0 if reply.code is None else reply.error().retry_after,
-        reason=get("reason"),
-        quota=get("quota"),
+    fields = {
+        "admitted": reply.code is None,
+        "charged": get("taken", 0) if how in ("key", "exact") or "takenAtMs" in body else 0,
+        "remaining": get("remaining", 0),
+        "limit": get("limit", 0),
+        "reset": get("resetMs", 0) / 1000,
+        "retry_after": 0.0 if reply.code is None else reply.error().retry_after,
+        "reason": get("reason"),
+        "quota": get("quota"),
         # Callers that pace themselves by the headers would obey a shadow limit. Members before 0.4.0 send them anyway.
-        headers={} if how == "shadow" else {name: headers[name] for name in _HEADERS if name in headers},
-        limits=limits_of(body) if "limits" in body else (),
-        _failed_open=how == "unavailable",
-        _taken_at_ms=get("takenAtMs"),
-        _is_estimate=get("estimate") is True,
-    )
+        "headers": {} if how == "shadow" else {name: headers[name] for name in _HEADERS if name in headers},
+        "limits": limits_of(body) if "limits" in body else (),
+        "_failed_open": how == "unavailable",
+        "_taken_at_ms": get("takenAtMs"),
+        "_is_estimate": get("estimate") is True,
+    }
+    object.__setattr__(admission, "__dict__", fields)
     return admission

@@ -102,6 +102,9 @@ class Runtime:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
+    async def pass_turn(self) -> None:
+        """Lets other tasks run. Threads take turns by themselves."""
+
     async def ready(self, sock: socket.socket, write: bool, timeout: float) -> None:
         """Returns when the socket is ready, or after the timeout."""
         is_ready(sock, write, timeout)

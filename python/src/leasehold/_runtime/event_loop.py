@@ -55,6 +55,9 @@ class AsyncioRuntime(Runtime):
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def pass_turn(self) -> None:
+        await asyncio.sleep(0)
+
     async def ready(self, sock: socket.socket, write: bool, timeout: float) -> None:
         loop, fd = asyncio.get_running_loop(), sock.fileno()
         future: asyncio.Future[None] = loop.create_future()

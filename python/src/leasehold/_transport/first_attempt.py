@@ -6,10 +6,10 @@ Anything else goes to the retry loop, together with the attempt if that has been
 
 from __future__ import annotations
 
+import sys
 import time
 from functools import partial
 
-from .._runtime.core import lock
 from .._runtime.failures import is_io_failure
 from ..errors import LeaseholdError
 from .call import Call, Reply
@@ -32,11 +32,15 @@ async def send_first(client: ClientState, call: Call, timeout: float, cleanup: b
         if not _start(client, first, call, timeout):
             first.close()
             return await send(client, call, timeout, cleanup, None)
-        if first.failure is None:
-            assert first.connection is not None
-            await state.runtime.ready(first.connection.socket, False, min(timeout, FIRST_WAIT))
-            if (reply := _finish(client, first, call)) is not None:
-                return reply
+        reply = None
+        if len(first.lane.admitted) > 1:  # By its next turn, a busy process usually has the response.
+            await state.runtime.pass_turn()
+            reply = _finish(client, first, call)
+        if first.failure is None and first.response is None and first.connection is not None:
+            await state.runtime.ready(first.connection.socket, False, timeout if timeout < FIRST_WAIT else FIRST_WAIT)
+            reply = _finish(client, first, call)
+        if reply is not None:
+            return reply
         return await send(client, call, timeout, cleanup, None, first)
     except BaseException:
         first.close()
@@ -46,12 +50,12 @@ async def send_first(client: ClientState, call: Call, timeout: float, cleanup: b
 def _start(client: ClientState, first: FirstAttempt, call: Call, timeout: float) -> bool:
     """Returns whether the request may have been sent."""
     state, lane, secrets, now = first.state, first.lane, client.secrets, time.monotonic()
-    if call.attempts or call.maybe_executed or call.background or now >= secrets.fresh_until:
+    if call.attempts or call.maybe_executed or call.background or now >= secrets.fresh_until or sys.is_finalizing():
         return False
     if state.activity.draining or client.disconnected or (call.abort is not None and call.abort.requested):
         return False
     connections = state.connections
-    with lock():
+    with state.lock:
         endpoint = first.endpoint = connections.endpoints[0]
         first.opened_with = endpoint, secrets.credential, secrets.context
         idle = connections.idle[endpoint]
@@ -88,6 +92,8 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     """Returns None unless a decision has arrived."""
     state, connection, endpoint = first.state, first.connection, first.endpoint
     assert connection is not None
+    if first.failure is not None:
+        return None
     try:
         response = first.response = connection.poll()
         if response is None or response[0] not in (200, 409, 429):
@@ -103,7 +109,7 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     if (code := reply.code) not in _DECISIONS:
         return None
     connections, now = state.connections, time.monotonic()
-    with lock():
+    with state.lock:
         first.lane.answered_at = connections.answered_at[endpoint] = now
         if (idle := connections.place_for(connection, endpoint)) is not None:
             sessions = connections.sessions
@@ -113,7 +119,10 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
             else:
                 first.connection = None
                 idle.append(connection)
-        first.close()
+        if first.connection is None and not first.lane.queue:
+            first.lane.admitted.discard(first)
+        else:
+            first.close()
     client.secrets.accepted()
     state.budget.earn()
     if call.logged and code != "QUOTA_EXCEEDED":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from json.encoder import encode_basestring_ascii as quoted
 from typing import Any
 
 from .._config.endpoint import Endpoint
@@ -52,7 +53,7 @@ def _note_problem(call: Call, endpoint: Endpoint, reply: Reply) -> None:
 
 
 def encode_request(client: ClientState, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
-    body = b"" if call.body is None else _json_of(_fields_of(call))
+    body = b"" if call.body is None else (call.encoded_body or _encode_body(call)).encode()
     headers = {
         "Accept": "application/json",
         "Content-Type": body and "application/json",
@@ -74,8 +75,12 @@ def encode_upgrade(client: ClientState, endpoint: Endpoint, key: str) -> bytes:
 def encode_session_request(client: ClientState, call: Call, remaining: float) -> bytes:
     """It has the identity of `encode_request`'s. A sequence's Idempotency-Key implies its Leasehold-Sequence."""
     assert call.operation is not None
+    operation, name = call.operation
     key, cluster_id = call.headers.get("Idempotency-Key"), call.headers.get("Leasehold-Cluster-Id", client.cluster_id)
-    return _json_of((*call.operation, _remaining_ms(remaining), key, cluster_id, _fields_of(call)))
+    return (
+        f'["{operation}",{quoted(name) if name else "null"},{_remaining_ms(remaining)},{quoted(key) if key else "null"},'
+        f"{quoted(cluster_id) if cluster_id else 'null'},{call.encoded_body or _encode_body(call)}]"
+    ).encode()
 
 
 def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, headers: Mapping[str, object]) -> bytes:
@@ -89,21 +94,15 @@ def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, heade
 
 
 def _remaining_ms(remaining: float) -> int:
-    return max(1, min(10_000, int(remaining * 1000)))
+    return 10_000 if remaining > 10 else int(remaining * 1000) if remaining > 0.001 else 1
 
 
-def _fields_of(call: Call) -> dict[str, Any]:
+def _encode_body(call: Call) -> str:
     fields = call.body or {}
     if call.optional_fields is not None:
         fields = {**fields, **call.optional_fields()}
-    if call.keeps_none or None not in fields.values():
-        return fields
-    return {name: value for name, value in fields.items() if value is not None}
-
-
-def _json_of(value: object) -> bytes:
     try:
-        return _JSON.encode(value).encode()
+        return _JSON.encode({name: value for name, value in fields.items() if value is not None or call.keeps_none})
     except (TypeError, ValueError) as error:
         if is_interruption(error):
             raise

@@ -11,6 +11,7 @@ import json
 import os
 import random
 from collections.abc import Hashable
+from functools import cache
 from typing import Any
 
 from .._runtime.failures import NetworkError, is_interruption
@@ -42,10 +43,11 @@ class Session:
         return self.frame(b"", _PING)
 
     def frame(self, payload: bytes, kind: int = _BINARY) -> bytes:
-        size, mask = len(payload), self._masks.getrandbits(32).to_bytes(4, "big")
+        size = len(payload)
         head = bytes((kind, _MASKED | size) if size < _LONG else (kind, _MASKED | _LONG, size >> 8, size & 0xFF))
-        masked = int.from_bytes(payload, "big") ^ int.from_bytes((mask * (size // 4 + 1))[:size], "big")
-        return head + mask + masked.to_bytes(size, "big")
+        words = size // 4 + 2  # The mask comes first, as four zero bytes that have been masked.
+        masked = int.from_bytes(payload, "little") << 32 ^ self._masks.getrandbits(32) * _repeater(words)
+        return head + masked.to_bytes(4 * words, "little")[: 4 + size]
 
     def read(self, buffer: bytearray) -> Response | None:
         """Removes the next message from the buffer. Returns None if it is incomplete."""
@@ -63,6 +65,12 @@ class Session:
                 return _response_of(payload)
             self.has_pong = self.has_pong or kind == _PONG
         return None
+
+
+@cache
+def _repeater(words: int) -> int:
+    """A number that repeats a 32-bit one when multiplied by it."""
+    return int.from_bytes(b"\1\0\0\0" * words, "little")
 
 
 def _response_of(payload: bytearray) -> Response:

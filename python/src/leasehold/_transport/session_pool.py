@@ -43,7 +43,7 @@ class SessionPool:
 
     def newest(self, opened_with: Hashable, now: float) -> Connection | None:
         """Closes the outdated sessions at the end of `idle`, and returns the last one left. Call it under the lock."""
-        if not self.idle and self.upgrade is not None:
+        if self.upgrade is not None:
             self._continue_upgrade(self.upgrade, now)
         while self.idle:
             session = self.idle[-1].session
@@ -64,7 +64,7 @@ class SessionPool:
         if now >= self._counted_until:
             self._calls, self._counted_until = 0, now + 1
         self._calls += 1
-        return self._calls >= BUSY_CALLS and now >= self._paused_until and self.upgrade is None and not self.idle
+        return self._calls >= BUSY_CALLS and now >= self._paused_until and self.upgrade is None and self.has_room()
 
     def start_upgrade(
         self, connection: Connection, opened_with: Hashable, encode: Callable[[str], bytes], now: float

@@ -44,6 +44,8 @@ class ProcessState:
 
     def __init__(self, runtime: Runtime, endpoints: list[Endpoint]) -> None:
         self.pid = os.getpid()
+        self.lock = lock()
+        """It saves a system call. Unlike `lock()`, it is not safe while the interpreter is finalizing."""
         self.runtime = runtime
         self.default_holder = f"{socket.gethostname()}:{self.pid}"
         self.lanes = Lanes()
