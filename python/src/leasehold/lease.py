@@ -24,7 +24,7 @@ from ._leases.outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
 from ._leases.term import LossCallback, Start, Term, current_term
 from ._leases.watch import Backup, Watch, Work, check_renew_for
 from ._runtime.clock import DRIFT_MIN, validity_ms
-from ._runtime.core import call_on_loop, lock, run
+from ._runtime.core import call_on_loop, current_pid, lock, run
 from ._runtime.stalls import SupersededError
 from ._transport.activity import Operation
 from ._transport.backoff import jitter
@@ -86,26 +86,26 @@ class Grant:
         self.token: int = reply.body["token"]
         self.slot: int = reply.body.get("slot", 0)
         self.ttl: float = reply.body["ttlMs"] / 1000
-        self._pid = os.getpid()
+        state = transport.state
+        self._pid = state.pid
         self._expiry = -math.inf
         self._reason: str | None = None
         self._ended_on_cluster = False
         self._kept: bool | None = None  # Set by the release: whether the lease lasted until then.
         self.renewal_error: LeaseholdError | None = None
-        self.failed_renewals: weakref.WeakSet[LeaseholdError] = weakref.WeakSet()
-        """Unlike `renewal_error`, it is not overwritten by a concurrent renewal."""
+        self._failed_renewals: weakref.WeakSet[LeaseholdError] | None = None
         self.awaits_renewal = False
         """Whether a renewal has begun since the last one succeeded."""
         self.outcomes: OutcomeLog | None = None
         """None unless the acquire asked for a record, and the member knew the field."""
         self._early_renewal_at = -math.inf
         self._finished = False
-        self.loop = transport.runtime.loop()
+        self.loop = state.runtime.loop()
         """The event loop that last used it."""
         self.keep_until = -math.inf
         """For `run_once`: after the release, the cluster keeps the lease held until this `time.monotonic()`."""
         self.term: Term | None = None
-        self.activity = transport.activity
+        self.activity = state.activity
         self.has_owner = False
         """Whether a block, job or loop will release it. A drain releases the others, once they have no `blocks`."""
         self.blocks: set[Operation] = set()
@@ -113,8 +113,16 @@ class Grant:
         """A drain has reached its deadline. The application sees a loss, but the grant lasts while the work stops."""
         self.watch = Watch(self)
 
+    @property
+    def failed_renewals(self) -> weakref.WeakSet[LeaseholdError]:
+        """Unlike `renewal_error`, it is not overwritten by a concurrent renewal."""
+        with lock():
+            if self._failed_renewals is None:  # Creating it is slow, and most grants need none.
+                self._failed_renewals = weakref.WeakSet()
+            return self._failed_renewals
+
     def remaining(self) -> float:
-        if self._pid == os.getpid():  # The lock is needed only to end the grant.
+        if self._pid == current_pid():  # The lock is needed only to end the grant.
             if self._reason:
                 return 0.0
             if (left := self._expiry - self.transport.clock.now()) >= 0.0005:
@@ -425,8 +433,8 @@ class Acquisition:
             "meta": request.meta,
             "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
         }
-        wait_end, pid = time.monotonic() + wait, os.getpid()
-        if transport.state.cleanups:
+        wait_end, state = time.monotonic() + wait, transport.state
+        if state.cleanups:
             await transport.flush(limit=8)
         while True:
             request_id = RequestId(transport.sequences, transport.cluster_id)
@@ -448,7 +456,7 @@ class Acquisition:
                 if not call.maybe_executed:
                     request_id.acknowledge()
                 # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
-                elif pid == os.getpid() and not isinstance(error, GeneratorExit):
+                elif state.pid == os.getpid() and not isinstance(error, GeneratorExit):
                     cancel = Call("POST", f"{path}/cancel", None, headers, persistent=True)
                     cancel.on_success = request_id.acknowledge
                     await transport.clean_up(cancel)

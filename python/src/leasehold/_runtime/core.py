@@ -23,17 +23,31 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 WAKEUP_MAX = 86400.0  # Locks and timers reject infinity.
-_locks: dict[int, _thread.RLock] = {}
+_pid, _lock = os.getpid(), _thread.RLock()
+_locks = {_pid: _lock}
+_finalizing_lock = _thread.RLock()
+
+
+def current_pid() -> int:
+    """`os.getpid`, which also gives a forked child its own lock. A fork from C may skip the hook that does that."""
+    global _pid, _lock
+    if (pid := os.getpid()) != _pid:
+        _lock = _locks.setdefault(pid, _thread.RLock())
+        _pid = pid
+    return pid
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=current_pid)
 
 
 def lock() -> _thread.RLock:
-    """The lock for all shared state, never held while waiting. A forked child gets its own.
+    """The lock for all shared state, never held while waiting.
 
     gevent replaces `threading.RLock` with Python code, which an exception from a signal handler can leave locked.
     """
     # At exit, a daemon thread can be stopped while it holds the lock, and finalizers still release leases.
-    pid = 0 if sys.is_finalizing() else os.getpid()
-    return _locks.get(pid) or _locks.setdefault(pid, _thread.RLock())
+    return _finalizing_lock if sys.is_finalizing() else _lock
 
 
 def holds_lock() -> bool:

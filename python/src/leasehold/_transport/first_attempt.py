@@ -6,10 +6,10 @@ Anything else goes to the retry loop, together with the attempt if that has been
 
 from __future__ import annotations
 
-import sys
 import time
 from functools import partial
 
+from .._runtime.core import lock
 from .._runtime.failures import is_io_failure
 from ..errors import LeaseholdError
 from .call import Call, Reply
@@ -50,12 +50,12 @@ async def send_first(client: ClientState, call: Call, timeout: float, cleanup: b
 def _start(client: ClientState, first: FirstAttempt, call: Call, timeout: float) -> bool:
     """Returns whether the request may have been sent."""
     state, lane, secrets, now = first.state, first.lane, client.secrets, time.monotonic()
-    if call.attempts or call.maybe_executed or call.background or now >= secrets.fresh_until or sys.is_finalizing():
+    if call.attempts or call.maybe_executed or call.background or now >= secrets.fresh_until:
         return False
     if state.activity.draining or client.disconnected or (call.abort is not None and call.abort.requested):
         return False
     connections = state.connections
-    with state.lock:
+    with lock():
         endpoint = first.endpoint = connections.endpoints[0]
         first.opened_with = endpoint, secrets.credential, secrets.context
         idle = connections.idle[endpoint]
@@ -109,7 +109,7 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     if (code := reply.code) not in _DECISIONS:
         return None
     connections, now = state.connections, time.monotonic()
-    with state.lock:
+    with lock():
         first.lane.answered_at = connections.answered_at[endpoint] = now
         if (idle := connections.place_for(connection, endpoint)) is not None:
             sessions = connections.sessions

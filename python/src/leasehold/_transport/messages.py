@@ -77,10 +77,9 @@ def encode_session_request(client: ClientState, call: Call, remaining: float) ->
     assert call.operation is not None
     operation, name = call.operation
     key, cluster_id = call.headers.get("Idempotency-Key"), call.headers.get("Leasehold-Cluster-Id", client.cluster_id)
-    return (
-        f'["{operation}",{quoted(name) if name else "null"},{_remaining_ms(remaining)},{quoted(key) if key else "null"},'
-        f"{quoted(cluster_id) if cluster_id else 'null'},{call.encoded_body or _encode_body(call)}]"
-    ).encode()
+    identity = f"{quoted(key) if key else 'null'},{quoted(cluster_id) if cluster_id else 'null'}"
+    body = call.encoded_body or _encode_body(call)
+    return f'["{operation}",{quoted(name) if name else "null"},{_remaining_ms(remaining)},{identity},{body}]'.encode()
 
 
 def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, headers: Mapping[str, object]) -> bytes:

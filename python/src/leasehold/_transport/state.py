@@ -11,7 +11,7 @@ from collections.abc import Callable
 from .._config.endpoint import Endpoint
 from .._config.secrets import Secrets
 from .._runtime.clock import Clock
-from .._runtime.core import Runtime, lock
+from .._runtime.core import Runtime, current_pid, lock
 from ..errors import closed_error
 from .activity import Activity
 from .backoff import RetryBudget
@@ -43,9 +43,7 @@ class ProcessState:
     """What a forked child must not share with its parent."""
 
     def __init__(self, runtime: Runtime, endpoints: list[Endpoint]) -> None:
-        self.pid = os.getpid()
-        self.lock = lock()
-        """It saves a system call. Unlike `lock()`, it is not safe while the interpreter is finalizing."""
+        self.pid = current_pid()
         self.runtime = runtime
         self.default_holder = f"{socket.gethostname()}:{self.pid}"
         self.lanes = Lanes()
@@ -90,7 +88,7 @@ class ClientState:
 
     @property
     def state(self) -> ProcessState:
-        if (process := self._process).pid == os.getpid():
+        if (process := self._process).pid == current_pid():
             return process
         with lock():
             if self._process.pid != os.getpid():
