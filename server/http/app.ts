@@ -182,7 +182,7 @@ function createApp(limits: HttpLimits, { clock, random, port, intake }: HttpOpti
     }),
     clientErrorHandler: awaitingFirstByte(clock, limits, handleClientError),
     frameworkErrors: (error, request, reply) => {
-      request.span ??= new RequestSpan(clock.monotonicMs(), 0, 0)
+      request.span ??= new RequestSpan({}, clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)
       // No hook runs for these errors, so nothing else would close the socket of a WebSocket handshake.
       if (isWebSocket(request.raw)) reply.raw.once('finish', () => request.raw.socket.destroySoon())
@@ -235,7 +235,8 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
   app.decorateRequest('span')
   app.decorateRequest('charge', null)
   app.addHook('onRequest', (request, reply, done) => {
-    request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.limiter.queueMs)
+    const { config } = request.routeOptions
+    request.span = new RequestSpan(config, clock.monotonicMs(), intake.inFlight, intake.limiter.queueMs)
     tracker.begin(request)
     reply.headers({ 'x-request-id': request.id, 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' })
     if (intake.draining || connections.isOverLimit(request)) reply.header('connection', 'close')

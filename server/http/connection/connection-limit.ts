@@ -55,7 +55,7 @@ export class ConnectionLimit {
   /** Throws ProtocolError LIMIT_REACHED if the connection is over the limit and the route is not exempt. */
   check(request: FastifyRequest): void {
     if (!this.isOverLimit(request)) return
-    const { op, ignoresConnectionLimit } = request.routeOptions.config
+    const { op, ignoresConnectionLimit } = request.span.config
     if (ignoresConnectionLimit === true || (typeof op === 'number' && useOf(op) === USE.renewal)) return
     this.#telemetry.connectionRejected('connections')
     if (this.#lackedMemory.has(request.raw.socket)) throw this.#memory.rejection(USE.connection)

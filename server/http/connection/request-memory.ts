@@ -48,7 +48,7 @@ export class RequestMemory {
     const { raw, headers, span } = request
     const account = this.#connections.accountOf(raw.socket)
     if (account === undefined) return
-    const { op, ignoresConnectionLimit } = request.routeOptions.config
+    const { op, ignoresConnectionLimit } = request.span.config
     const declared = headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : Infinity
     const bodyBytes = decodedBytes(Math.min(declared, limits.bodyBytesMax))
     const bytes = CLIENT_BYTES.httpRequest + headerBytes(raw) + bodyBytes

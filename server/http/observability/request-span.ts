@@ -14,7 +14,7 @@ import {
   opName,
   ProtocolError,
 } from '@leasehold/protocol'
-import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { FastifyContextConfig, FastifyReply, FastifyRequest } from 'fastify'
 import { type AuthContext, outcomeOf, REJECTION_CAUSES, REJECTION_DETAILS, reasonOf } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
@@ -42,6 +42,8 @@ declare module 'fastify' {
 }
 
 export class RequestSpan {
+  /** The route's config. `request.routeOptions` builds a new object on every read. */
+  readonly config: FastifyContextConfig
   op: RouteOp | null = null
   principal = ''
   trace: Trace | null = null
@@ -68,7 +70,8 @@ export class RequestSpan {
   fields: readonly unknown[] = []
   #auth: AuthContext | null = null
 
-  constructor(startMs: number, depth: number, queueMs: number) {
+  constructor(config: FastifyContextConfig, startMs: number, depth: number, queueMs: number) {
+    this.config = config
     this.startMs = startMs
     this.depth = depth
     this.queueMs = queueMs
@@ -94,7 +97,7 @@ export class RequestSpan {
 /** Fills the span from the headers, before the body is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
 export function readRequestHeaders(request: FastifyRequest): void {
   const { span } = request
-  const { ignoresAccept } = request.routeOptions.config
+  const { ignoresAccept } = span.config
   span.trace = parseTraceparent(request.raw)
   const medium = acceptedMedium(request.headers.accept)
   span.medium = medium ?? 'json'

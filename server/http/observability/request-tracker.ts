@@ -18,7 +18,7 @@ export class RequestTracker {
 
   /** Call before any check can reject the request. Routes without an `op` are counted only if they fail. */
   begin(request: FastifyRequest): void {
-    const { op } = request.routeOptions.config
+    const { op } = request.span.config
     if (op === undefined) return
     request.span.op = op
     this.#context.telemetry.received(1)

@@ -33,7 +33,7 @@ export function addAuthHooks(app: App, context: Context): void {
       throw new Error(`${method} ${url} must declare its permission in config.needs`)
   })
   app.addHook('onRequest', (request, reply, done) => {
-    const { anonymous, authInHandshake } = request.routeOptions.config
+    const { anonymous, authInHandshake } = request.span.config
     if (anonymous === true || (authInHandshake === true && request.ws)) return done()
     if (handshakeCheck(context, request)()) reply.header('connection', 'close')
     const identified = identify(context, request)
@@ -66,7 +66,7 @@ export function handshakeCheck({ port, replica, clock }: Context, { raw, headers
 function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {
   const { authenticator: guard, replica } = context
   const { principal } = request.span
-  if (request.routeOptions.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
+  if (request.span.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
   // Until the caller is authenticated, log its address instead of the name that it gives.
@@ -91,7 +91,7 @@ function authorize({ replica }: Context, request: FastifyRequest, auth: AuthCont
 
 /** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
 export function authorizeRoute(request: FastifyRequest): void {
-  const { needs, op, anonymous } = request.routeOptions.config
+  const { needs, op, anonymous } = request.span.config
   if (anonymous === true) return
   const { auth } = request.span
   auth.assertValid()

@@ -30,7 +30,7 @@ export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthE
     const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '')
     if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
       // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
-      if (request.routeOptions.config.anonymous !== true || origin !== undefined)
+      if (request.span.config.anonymous !== true || origin !== undefined)
         throw new ProtocolError('FORBIDDEN', FOREIGN_HOST)
       request.span.foreignHost = true
     }
