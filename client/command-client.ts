@@ -9,13 +9,13 @@ import { systemEnvironment } from './core/environment.js'
 import { LeaseLostError } from './errors.js'
 import { type AcquireArgs, acquire, checkAcquire } from './lease/acquire.js'
 import type { Grant } from './lease/grant.js'
-import { type Attempt, JobLoop, unreportedSuccess } from './lease/job.js'
+import { type Attempt, JobLoop, reportLate, unreportedSuccess } from './lease/job.js'
 import { Lease } from './lease/lease.js'
 import { LeaseReader } from './lease/lease-reader.js'
 import { asJob, type RunOnceOptions, type RunOnceResult } from './lease/run-once.js'
 import { LeaseClient } from './lease-client.js'
 import { type Call, CallbackCall } from './rpc/call.js'
-import { grantError, ignore, sendRequest } from './rpc/request.js'
+import { grantError } from './rpc/request.js'
 import type { AcquireOptions, ClientOptions, GetOptions, LeaseInfo } from './types.js'
 
 export interface JobOptions extends AcquireOptions, Pick<RunOnceOptions, 'attempts' | 'expectEvery'> {
@@ -66,10 +66,8 @@ export class CommandClient extends LeaseClient {
     // A grant with a record is at format 7. Any other must stay usable until the cluster has accepted `keepMs`.
     if (keepMs > 0 && outcomes === null) return tryKeep(this.#core, grant, keepMs, timeoutMs)
     // The grant sends no release once it knows that the command has ended it, so the outcome needs its own.
-    if (state.grant === 'gone' && state.loss === null && outcomes !== null) {
-      const args = { name: info.name, token: info.token, ...outcomes.forRelease() }
-      await sendRequest(this.#core, { timeoutMs }, { operation: LEASE_OPS.release, args, ok: ignore }).catch(ignore)
-    }
+    if (state.grant === 'gone' && state.loss === null && outcomes !== null)
+      await reportLate(this.#core, grant, timeoutMs)
     grant.keepUntilMs = keepMs > 0 ? this.#core.clocks.monotonicMs() + keepMs : null
     if (!outcomes?.hasSucceeded) return (await grant.release({ timeoutMs })) === null
     // Without its release, a success would count as a crash.

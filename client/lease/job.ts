@@ -164,13 +164,11 @@ async function waitForReport({ timeoutMs, warn }: JobDeps, grant: Grant): Promis
 }
 
 /** Repeats a release that was sent before the work ended, now with the outcome. Never rejects. */
-async function reportLate(deps: JobDeps, { info, outcomes }: Grant): Promise<void> {
+export async function reportLate(deps: JobDeps, { info, outcomes }: Grant, timeoutMs = DISPOSE_MS): Promise<void> {
   const args = { name: info.name, token: info.token, ...outcomes!.forRelease() }
-  await sendRequest(deps, { timeoutMs: DISPOSE_MS }, { operation: LEASE_OPS.release, args, ok: ignore }).catch(
-    (error: unknown) => {
-      if (!(error instanceof LeaseholdError)) throw error
-    },
-  )
+  await sendRequest(deps, { timeoutMs }, { operation: LEASE_OPS.release, args, ok: ignore }).catch((error: unknown) => {
+    if (!(error instanceof LeaseholdError)) throw error
+  })
 }
 
 /**

@@ -96,8 +96,8 @@ interface DispatcherOptions {
 export class RequestDispatcher implements Recipient, TakeRecipient, ClientSession {
   readonly #intake: Intake
   readonly #sender: Sender
-  readonly #auth: AuthContext
-  readonly #sink: ReplySink
+  #auth: AuthContext
+  #sink: ReplySink
   /** If true, the owner counts and logs finished requests itself. */
   readonly #quiet: boolean
   readonly #revision: number
@@ -119,6 +119,16 @@ export class RequestDispatcher implements Recipient, TakeRecipient, ClientSessio
     this.#quiet = options.quiet ?? false
     this.#revision = options.revision ?? REVISION
     this.#table = new RequestTable(intake, sender.principal, (entry) => this.#abandoned(entry))
+  }
+
+  /** Takes over for another request of the same principal. Nothing may be in flight or waiting. */
+  reassign(sink: ReplySink, auth: AuthContext): void {
+    this.#sink = sink
+    this.#auth = auth
+  }
+
+  get isIdle(): boolean {
+    return this.#table.inFlight + this.#table.waiting === 0
   }
 
   get waiting(): number {

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from leasehold import AsyncClient, Client, LeaseholdError, QuotaExceededError
+from leasehold._transport import session_pool
 
 HEARTBEAT = 0.05
 STALL_MS_MIN = 200
@@ -31,6 +32,8 @@ FOREVER = 86400
 READERS = 100
 KEY = "hot"
 KEY_LIFETIME_MS = 1500
+
+session_pool.BUSY_CALLS = 1  # At their own rate, the jobs would open no session.
 
 config = json.loads(sys.argv[1])
 ASYNCIO, TTL, QUOTAS = config["asyncio"], config["ttlMs"] / 1000, config["quotas"]

@@ -24,13 +24,14 @@ import {
   type Header,
   type Intake,
   type ReplySink,
-  RequestDispatcher,
+  type RequestDispatcher,
   wireCodeOf,
 } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import { ChurnMap } from '../../replica/index.js'
 import type { HttpLimits } from '../limits.js'
 import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
+import { DispatcherPool } from './dispatcher-pool.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
 import { failure, Polls, STILL_WAITING } from './polls.js'
 import type { CommandResult, Operation, Requester } from './request-types.js'
@@ -43,6 +44,7 @@ const NO_HEADER: Header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remai
 export class PendingRequests {
   readonly polls: Polls<PendingRequest>
   readonly takePolls: TakePolls
+  readonly dispatchers: DispatcherPool
   readonly #intake: Intake
   readonly #limits: HttpLimits
   readonly #open = new ChurnMap<PendingRequest, true>()
@@ -53,6 +55,7 @@ export class PendingRequests {
   constructor(intake: Intake, random: Random, limits: HttpLimits) {
     this.#intake = intake
     this.#limits = limits
+    this.dispatchers = new DispatcherPool(intake)
     this.polls = new Polls(intake, limits)
     this.takePolls = new TakePolls(intake, limits, (take, requester) => this.submit(take, requester))
     this.#generatedIds = new GeneratedRequestIds(intake, random, limits.deadlineMs)
@@ -94,6 +97,7 @@ export class PendingRequests {
     this.#stopTimer()
     for (const pending of [...this.#open.current.keys()]) pending.failAsUnknown()
     this.takePolls.close()
+    this.dispatchers.clear()
   }
 
   // The next four methods are called by PendingRequest.
@@ -140,6 +144,7 @@ export class PendingRequests {
 
   #tick(): void {
     this.#generatedIds.tick()
+    this.dispatchers.clear()
     const nowMs = this.#intake.clock.monotonicMs()
     if (this.#open.current.size === 0) return
     // Sessions are asked to move to another member. An HTTP request can only be failed.
@@ -266,11 +271,7 @@ class PendingRequest implements ReplySink {
     if (this.#done) return
     this.#dispatcher?.close()
     this.#submitting = true
-    const { principal } = this.#operation
-    this.#dispatcher = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, {
-      quiet: true,
-      auth: this.#auth!,
-    })
+    this.#dispatcher = this.#registry.dispatchers.open(this.#operation.principal, this, this.#auth!)
     this.#dispatcher.beginFrame()
     this.#dispatcher.submit(this.#operation, this.#header)
     this.#dispatcher.endFrame()
@@ -375,7 +376,9 @@ class PendingRequest implements ReplySink {
       this.#registry.polls.deactivate(this)
     }
     if (this.#generatedIds !== null) this.#releaseGeneratedToken(this.#generatedIds, result)
-    this.#dispatcher?.close()
+    if (result?.waited === false && this.#dispatcher?.isIdle)
+      this.#registry.dispatchers.keep(this.#operation.principal, this.#dispatcher)
+    else this.#dispatcher?.close()
     this.#resolve(result)
   }
 
