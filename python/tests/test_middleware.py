@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import itertools
 import json
 import logging
 import math
@@ -274,6 +275,16 @@ class OutageTest(MiddlewareCase):
         denied = response(429, {"code": "QUOTA_EXCEEDED", "retryAfterMs": 60_000})
         stub = Stub(self, lambda request: full if b"waitMs" in request else denied)
         self.assertEqual(get(self.limit(url=stub.url, wait=1, when_unavailable="allow"))[0], 429)
+
+    def test_occasional_timeouts_are_logged_once_a_minute(self):
+        replies = itertools.cycle([problem(503, "NO_QUORUM", retryAfterMs=60_000), response(200, {"taken": 1})])
+        stub = Stub(self, lambda _: next(replies))
+        for choice, status, outcome in (("deny", 503, "get 503"), ("allow", 200, "pass unchecked")):
+            app = WSGIRateLimit(hello, self.connect(stub.url).quota("api"), when_unavailable=choice, timeout=30)
+            with self.assertLogs("leasehold") as logs:
+                self.assertEqual([get(app)[0] for _ in range(6)], [status, 200] * 3)
+            self.assertEqual(len(logs.output), 1)
+            self.assertIn(f"within timeout (30 s) {outcome}: NO_QUORUM", logs.output[0])
 
     def test_a_refusal_has_its_own_code_and_option(self):
         for status, code in ((403, "FORBIDDEN"), (401, "UNAUTHENTICATED")):

@@ -27,6 +27,7 @@ export type GaugeName =
   | 'usage_bytes'
   | 'usage_budget_bytes'
   | 'sessions'
+  | 'json_sessions'
   | 'sessions_in_line'
   | 'cluster_pace'
   | 'clock_offset_seconds'

@@ -64,7 +64,7 @@ const CAPACITY = [
   ['watches per session', count(SESSION.watchesPerSessionMax)],
   ['watches per member', count(SESSION.watchesMax)],
   ['pool watches per member', count(PUBLISH.watchesMax)],
-  ['sessions per member', count(SESSION.sessionsMax)],
+  ['sessions per member, not counting Python', count(SESSION.sessionsMax)],
   [
     'connections per member',
     `${count(HTTP.connectionsMax)}, plus ${count(HTTP.connectionsOverMax)} for one request each`,

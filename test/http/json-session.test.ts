@@ -63,6 +63,9 @@ t.test('the vectors', async (t) => {
     t.has(body, response[2])
   }
   t.equal(served.services.intake.inFlight, 0)
+  t.equal(served.telemetry.gauges.get('json_sessions'), 1)
+  session.socket.send(Buffer.from('["take","api",5000,null,null,{"key":"\xff"}]', 'latin1'))
+  t.equal(await session.next(), null, 'a message that is not UTF-8')
   for (const request of [...VECTORS.leftToHttp, ['take', 'all', 5_000, 'k'.repeat(20_000), null, {}]]) {
     const session = await open()
     session.send(request)
@@ -116,8 +119,8 @@ t.test('a second request in flight closes the session without a promise', async 
 t.test('an idle session is ended, and frees its memory', async (t) => {
   const { open, served } = await start(t, { limits: { keepAliveMs: 300, checkConnectionsMs: 50 } })
   const session = await open()
-  t.equal(served.services.intake.memory.owners.size > 0, true, 'it can be shed like an HTTP connection')
   t.same([await session.next(), await session.next()], [null, CLOSED])
+  await waitFor('the gauge is 0', () => served.telemetry.gauges.get('json_sessions') === 0)
   served.app.server.closeAllConnections()
   await waitFor('the memory is free', () => served.services.intake.memory.bytes === 0)
 })

@@ -2,7 +2,6 @@
  * Decodes the request of a JSON session as the operation that the same request over HTTP would submit, with the same
  * identity. That lets the cluster deduplicate a retry or a cancel that arrives over HTTP.
  */
-import { isUtf8 } from 'node:buffer'
 import {
   checkCommand,
   checkInteger,
@@ -53,7 +52,9 @@ const BODIES = {
 /** `parseJson` would add a tenth to a take's cost. Its checks matter only where a proxy reads the same body. */
 function parse(message: Buffer): unknown {
   try {
-    if (isUtf8(message)) return JSON.parse(message.toString())
+    // Decoding replaces invalid bytes, which would merge different keys. HTTP can tell them from a real U+FFFD.
+    const text = message.toString()
+    if (!text.includes('\ufffd')) return JSON.parse(text)
   } catch {}
   throw invalidArgument('a request must be JSON in UTF-8')
 }

@@ -16,7 +16,7 @@ export interface JsonSessions {
 }
 
 export function jsonSessionRoute(app: App, context: Context, connections: ConnectionLimit): JsonSessions {
-  const { clock, intake, limits } = context
+  const { clock, intake, limits, telemetry } = context
   const open = new Set<JsonSession>()
   const stopTimer = clock.every(limits.checkConnectionsMs, () => {
     for (const session of open) session.tick(limits.checkConnectionsMs)
@@ -35,9 +35,11 @@ export function jsonSessionRoute(app: App, context: Context, connections: Connec
   /** A function of its own, so that the listeners do not keep the upgrade request. */
   function serve(socket: WebSocket, session: JsonSession): void {
     open.add(session)
+    telemetry.gauge('json_sessions', open.size)
     socket.on('message', (data) => session.message(data as Buffer))
     socket.once('close', () => {
       open.delete(session)
+      telemetry.gauge('json_sessions', open.size)
       session.drop()
     })
     if (intake.draining) session.endIfIdle()

@@ -194,6 +194,7 @@ t.test("the map's ETag changes with everything but cluster time", async (t) => {
   await assertChanged('cordoned')
   const restored = { ...served.replica.status, clusterId: 'restored' }
   t.intercept(served.replica, 'status', { value: restored })
+  t.intercept(served.replica, 'clusterId', { value: restored.clusterId })
   await assertChanged('the same state in another cluster')
   const elsewhere = await api('GET', '/v1/pools/p/map', undefined, { 'leasehold-cluster-id': 'c0ffee' })
   t.equal(elsewhere.body.code, 'WRONG_CLUSTER')

@@ -23,7 +23,7 @@ t.test('a quota can be set, read, listed and deleted', async (t) => {
     principal: 'ops',
     name: 'api/search',
     spec: FULL_SPEC,
-    request: { scope: 'p:ops', key: 'k1', lowest: 0, knownMs: 5_000 },
+    request: { scope: 'p:ops', key: 'k1', lowest: 0, knownMs: replica.state.timeMs },
   })
   const child = {
     bandwidths: [

@@ -52,6 +52,7 @@ _CAUSES = {
 _NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
 _EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
+_TIMEOUT_WARNING_INTERVAL = 60.0
 _WARNINGS_MAX = 100
 _KEYLESS_TO_WARN = 100
 _FAILED = object()
@@ -111,6 +112,7 @@ class Limiter:
         self._breaker = CircuitBreaker(self._timeout)
         self._policy: Policy = "unknown"
         self._read_setting_at = -math.inf if options["when_unavailable"] is None else math.inf
+        self._warn_of_timeout_at = -math.inf
         self._warned: set[str] = set()
         self._keyless_until_warning: float = _KEYLESS_TO_WARN
         for warning in ineffective_options(options):
@@ -290,9 +292,13 @@ class Limiter:
         if error.code in OUTAGE:
             was_open = self._breaker.open
             self._breaker.failed(started)
+            name, outcome = self._quota.name, "pass unchecked" if self._fails_open else "get 503"
             if self._breaker.open and not was_open:
-                outcome = "pass unchecked" if self._fails_open else "get 503"
-                log.warning("rate limit %s: requests %s during an outage: %s", self._quota.name, outcome, error)
+                log.warning("rate limit %s: requests %s during an outage: %s", name, outcome, error)
+            elif not was_open and started >= self._warn_of_timeout_at:
+                self._warn_of_timeout_at = time.monotonic() + _TIMEOUT_WARNING_INTERVAL
+                text = "rate limit %s: requests without a decision within timeout (%g s) %s: %s"
+                log.warning(text, name, self._timeout, outcome, error)
             return self._undecided(self._fails_open)
         # Also after LIMIT_REACHED, or the open breaker would pass the requests that the cluster refuses.
         self._breaker.succeeded()
