@@ -61,7 +61,11 @@ class Relay:
                 else:
                     self.frames += request[0] == 0x82
                     member.sendall(request)
-                    client.sendall(member.recv(65536))
+                    client.sendall(self.edit(member.recv(65536)))
+
+    def edit(self, response):
+        """For a test to replace."""
+        return response
 
     def _upgrade(self, client, member, request):
         if self.upgrades == "strip":

@@ -5,16 +5,20 @@ import dataclasses
 import importlib.util
 import itertools
 import json
+import math
 import os
+import select
 import threading
 import time
 import unittest
+from functools import partial
 from unittest import mock
 
 from relay import Relay
 from support import HANG, ROOT, Case, Member, Stub, problem, run_program, secure_member, shared_member, until
 
 from leasehold import AsyncClient, InvalidArgumentError, LeaseHeldError
+from leasehold._runtime.core import is_ready
 from leasehold._runtime.failures import NetworkError
 from leasehold._transport import first_attempt, messages, session_pool
 from leasehold._transport.call import Call
@@ -87,10 +91,10 @@ class CodecTest(Case):
 
 class OpeningTest(SessionCase):
     def test_only_a_busy_client_opens_a_session(self):
-        pool = session_pool.SessionPool(1)
+        wants = partial(session_pool.SessionPool(1).wants_another, Call("POST", ""), {"leasehold-session": "json"})
         with mock.patch.object(session_pool, "BUSY_CALLS", 32):
-            self.assertFalse(any(pool.wants_another(step / 30) for step in range(300)))
-            self.assertEqual([pool.wants_another(20 + step / 40) for step in range(32)], [False] * 31 + [True])
+            self.assertFalse(any(wants(step / 30) for step in range(300)))
+            self.assertEqual([wants(20 + step / 40) for step in range(32)], [False] * 31 + [True])
 
     def test_sessions_can_be_turned_off(self):
         relay = Relay(self, self.member)
@@ -98,6 +102,24 @@ class OpeningTest(SessionCase):
         self.assertTrue(all(quota.try_take(key="k") for _ in range(20)))
         self.assertEqual(relay.upgrade_count, 0)
         self.assertRaises(InvalidArgumentError, self.connect, relay.url, sessions="false")
+
+    def test_a_member_that_announces_no_sessions_is_not_asked(self):
+        relay = Relay(self, self.member)
+        relay.edit = lambda response: response.replace(b"leasehold-session: json\r\n", b"")
+        quota = self.connect(relay.url).quota(self.name)
+        self.assertTrue(all(quota.try_take(key="k") for _ in range(20)))
+        self.assertEqual(relay.upgrade_count, 0)
+
+    def test_behind_a_proxy_only_takes_that_can_be_retried_use_sessions(self):
+        self.member.api("PUT", f"/v1/quotas/{self.name}-rate", bandwidths=[{"tokens": 100, "perMs": 1000}])
+        relay = Relay(self, self.member)
+        relay.edit = lambda response: response.replace(b" 200 OK\r\n", b" 200 OK\r\nVia: 1.1 Caddy\r\n")
+        client = self.warm(self.connect(relay.url))
+        before = relay.frames
+        self.assertTrue(all(client.quota(f"{self.name}-rate").try_take() for _ in range(5)))
+        self.assertEqual(relay.frames, before)
+        self.assertTrue(client.quota(self.name).try_take(key="k"))
+        self.assertEqual(relay.frames, before + 1)
 
     def test_a_refused_upgrade_fails_no_call_and_is_not_repeated_soon(self):
         self.enter(mock.patch.object(session_pool, "_PAUSE_MIN", 3600))
@@ -298,6 +320,22 @@ class SurroundingsTest(SessionCase):
         member.process.wait(HANG)
         self.assertFalse(client.quota("rate").try_take())
         self.assertIn(b"Leasehold-Attempt: 1\r\n", other.requests[0])
+
+    def test_an_end_that_arrives_with_a_response_over_tls_is_noticed(self):
+        self.enter(mock.patch.object(first_attempt, "_FRESH", 3600))
+        member, files, admin = secure_member()
+        self.use(member)
+        client = self.warm(self.connect(member.url, ca=files / "ca.crt", credential=admin))
+        [connection] = sessions_of(client).idle
+        # The member answers the first request, and ends the session at the second.
+        for request in (["take", self.name, 5000, None, None, {"key": "k"}], []):
+            connection.post(connection.session.frame(json.dumps(request).encode()))
+            is_ready(connection.socket, False, HANG)
+        ended = select.poll()
+        ended.register(connection.socket, getattr(select, "POLLRDHUP", select.POLLHUP))
+        ended.poll(HANG * 1000)
+        self.assertEqual(connection.poll()[0], 200)
+        self.assertEqual(connection.idle_since, -math.inf)
 
     def test_a_forked_child_shares_no_session_and_no_key(self):
         quota = (client := self.warm(self.connect(self.member.url))).quota(self.name)

@@ -14,8 +14,6 @@ export const HTTP_LIMITS = {
   requestIdBytesMax: 128,
   bodyBytesMax: LIMITS.httpBodyBytesMax,
   bodyDepthMax: 5,
-  /** A larger request in a JSON session is left to HTTP. */
-  sessionRequestBytesMax: 16_384,
 
   // Slow and idle clients
   headersMs: 10_000,
@@ -26,6 +24,13 @@ export const HTTP_LIMITS = {
   /** Ping interval for sessions that wait for a lease. A dead waiter would delay the next one. */
   waitingPingMs: 1_000,
   ...SLOW_CLIENT_LIMITS,
+
+  // JSON sessions
+  /** A larger request is left to HTTP. */
+  sessionRequestBytesMax: 16_384,
+  sessionIdleMs: 30_000,
+  /** Above this share of the connections or of the clients' memory, there are none. */
+  sessionsShare: 0.5,
 
   // The queue of WebSocket upgrades
   /** Time spent opening sessions in one event-loop iteration. */

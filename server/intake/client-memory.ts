@@ -69,8 +69,6 @@ export const USE = {
   watch: { pool: 'longLived', share: 12 / 16, noun: 'watches' },
   allotment: { pool: 'longLived', share: 12 / 16, noun: 'client allotments' },
   gateway: { pool: 'longLived', share: 12 / 16, noun: 'gateway connections' },
-  /** Its client can use HTTP instead. */
-  jsonSession: { pool: 'longLived', share: 8 / 16, noun: 'JSON sessions' },
   waitingAcquire: { pool: 'longLived', share: 13 / 16, noun: 'waiting acquires' },
   connection: { pool: 'longLived', share: 14 / 16, noun: 'connections' },
   query: { pool: 'inFlight', share: 1 / 2, noun: 'takes and reads' },

@@ -1,7 +1,8 @@
 /** Tests JSON sessions on a real member: the vectors, their identity with HTTP requests, and how they end. */
 import { on, once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { CLIENT_BYTES, USE } from '@leasehold/server/intake'
+import { connect } from 'node:net'
+import { USE } from '@leasehold/server/intake'
 import { WebSocket } from 'ws'
 import t, { type Test } from '#tap'
 import { type AppSetup, memoryReplica, serve } from '../support/member.js'
@@ -117,7 +118,7 @@ t.test('a second request in flight closes the session without a promise', async 
 })
 
 t.test('an idle session is ended, and frees its memory', async (t) => {
-  const { open, served } = await start(t, { limits: { keepAliveMs: 300, checkConnectionsMs: 50 } })
+  const { open, served } = await start(t, { limits: { sessionIdleMs: 300, checkConnectionsMs: 50 } })
   const session = await open()
   t.same([await session.next(), await session.next()], [null, CLOSED])
   await waitFor('the gauge is 0', () => served.telemetry.gauges.get('json_sessions') === 0)
@@ -137,14 +138,32 @@ t.test('a shutdown answers the request in flight, and then ends every session', 
   for (const session of [idle, busy]) t.same([await session.next(), await session.next()], [null, CLOSED])
 })
 
-t.test('sessions leave half of the memory to other connections', async (t) => {
-  const { open, served, http } = await start(t)
+t.test('sessions give way when half of the memory or of the connections is in use', async (t) => {
+  const { open, served } = await start(t, { limits: { connectionsMax: 32, checkConnectionsMs: 20 } })
   const { memory } = served.services.intake
-  const free = memory.reserve(USE.connection, memory.levelOf(USE.jsonSession.share) - CLIENT_BYTES.session)
-  await t.rejects(open(), /Unexpected server response: 503/)
-  t.has(await http('POST', 'quotas/all/take'), { admitted: true })
-  free()
-  t.equal((await (await open()).call(TAKE))[0], 200)
+  const isAnnounced = async () => {
+    const response = await fetch(`${served.url}/v1/quotas/all/take`, { method: 'POST' })
+    await response.text()
+    return response.headers.get('leasehold-session') === 'json'
+  }
+  const crowds = [
+    () => memory.reserve(USE.connection, memory.bytesMax / 2),
+    () => {
+      const sockets = Array.from({ length: 17 }, () => connect(served.port, '127.0.0.1'))
+      return () => {
+        for (const socket of sockets) socket.destroy()
+      }
+    },
+  ]
+  for (const crowd of crowds) {
+    const session = await open()
+    const leave = crowd()
+    t.same([await session.next(), await session.next()], [null, CLOSED])
+    t.equal(await isAnnounced(), false)
+    await t.rejects(open(), /Unexpected server response: 503/)
+    leave()
+    await waitFor('sessions are announced again', isAnnounced)
+  }
 })
 
 t.test('without an upgrade, the route explains itself', async (t) => {

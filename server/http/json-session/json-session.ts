@@ -75,10 +75,11 @@ export class JsonSession implements ReplySink {
 
   /** Call every `elapsedMs`. */
   tick(elapsedMs: number): void {
-    const { keepAliveMs, answerMs } = this.#context.limits
+    const { sessionIdleMs, answerMs } = this.#context.limits
     this.#silentMs += elapsedMs
-    if (this.#isNotRead() || this.#silentMs > (this.#inFlight === null ? keepAliveMs + answerMs : answerMs)) this.drop()
-    else if (this.#silentMs > keepAliveMs) this.endIfIdle()
+    if (this.#isNotRead() || this.#silentMs > (this.#inFlight === null ? sessionIdleMs + answerMs : answerMs))
+      this.drop()
+    else if (this.#silentMs > sessionIdleMs) this.endIfIdle()
   }
 
   endIfIdle(): void {

@@ -1,4 +1,8 @@
-/** Opens JSON sessions. They are authenticated and limited like HTTP connections, and get no pings and no pushes. */
+/**
+ * Announces and opens JSON sessions. They are authenticated like HTTP requests, and get no pings and no pushes. Their
+ * clients keep an HTTP connection too, so sessions exist only while the member has room to spare.
+ */
+import { OP, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
 import { CLIENT_BYTES, USE } from '../../intake/index.js'
@@ -18,15 +22,27 @@ export interface JsonSessions {
 export function jsonSessionRoute(app: App, context: Context, connections: ConnectionLimit): JsonSessions {
   const { clock, intake, limits, telemetry } = context
   const open = new Set<JsonSession>()
+  const hasRoom = (): boolean =>
+    connections.count <= limits.sessionsShare * limits.connectionsMax &&
+    intake.memory.bytes <= limits.sessionsShare * intake.memory.bytesMax
   const stopTimer = clock.every(limits.checkConnectionsMs, () => {
-    for (const session of open) session.tick(limits.checkConnectionsMs)
+    const isCrowded = !hasRoom()
+    for (const session of open) {
+      session.tick(limits.checkConnectionsMs)
+      if (isCrowded) session.endIfIdle()
+    }
+  })
+  app.addHook('onRequest', ({ span: { op } }, reply, done) => {
+    if ((op === OP.take || op === OP.acquire || op === OP.release) && hasRoom())
+      reply.header('leasehold-session', 'json')
+    done()
   })
 
   function attach(socket: WebSocket, request: FastifyRequest): void {
     const stream = request.raw.socket
     const memory = connections.accountOf(stream)
     takeOverSocket(context, socket, request)
-    memory?.add(USE.jsonSession, CLIENT_BYTES.session)
+    memory?.add(USE.connection, CLIENT_BYTES.session)
     const { auth } = request.span
     const needsNewHandshake = handshakeCheck(context, request)
     serve(socket, new JsonSession(context, { socket, stream, memory, auth, requestId: request.id, needsNewHandshake }))
@@ -52,8 +68,7 @@ export function jsonSessionRoute(app: App, context: Context, connections: Connec
     config: { ignoresAccept: true, needs: 'principal', isWebSocket: true },
     schema: { hide: true },
     preHandler: (_request, _reply, done) => {
-      intake.memory.check(USE.jsonSession, CLIENT_BYTES.session)
-      done()
+      done(hasRoom() ? undefined : new ProtocolError('LIMIT_REACHED', 'this member has no room for sessions; use HTTP'))
     },
     handler: requireUpgrade,
     wsHandler: attach,

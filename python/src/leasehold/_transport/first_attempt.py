@@ -59,7 +59,7 @@ def _start(client: ClientState, first: FirstAttempt, call: Call, timeout: float)
         endpoint = first.endpoint = connections.endpoints[0]
         first.opened_with = endpoint, secrets.credential, secrets.context
         idle = connections.idle[endpoint]
-        if connections.sessions.newest(first.opened_with, now) is not None:
+        if connections.sessions.may_carry(call) and connections.sessions.newest(first.opened_with, now) is not None:
             idle = connections.sessions.idle
         if not idle or not lane.try_enter(first):
             return False
@@ -113,7 +113,7 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
         first.lane.answered_at = connections.answered_at[endpoint] = now
         if (idle := connections.place_for(connection, endpoint)) is not None:
             sessions = connections.sessions
-            if connection.session is None and client.uses_sessions and sessions.wants_another(now):
+            if connection.session is None and client.uses_sessions and sessions.wants_another(call, reply.headers, now):
                 sessions.start_upgrade(connection, first.opened_with, partial(encode_upgrade, client, endpoint), now)
                 first.connection = None
             else:

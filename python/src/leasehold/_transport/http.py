@@ -112,7 +112,7 @@ class Connection:
 
     def mark_idle(self) -> None:
         """Makes it reusable, unless more than the last response has arrived."""
-        if not self._buffer:
+        if not self._buffer and not (self._used and self._incoming.pending):
             self.idle_since = time.monotonic()
             self._idle_until = self.idle_since + _IDLE_MAX
 

@@ -1,18 +1,19 @@
 """A process's idle sessions, and when to open another.
 
 A session is an idle HTTP connection that has been upgraded. No call waits for that: the upgrade is sent after one call,
-and later ones look for its response. A ping then shows that no proxy drops its frames. So a member or a proxy without
-sessions costs one connection now and then, and fails no call.
+and later ones look for its response. A ping then shows that no proxy drops its frames. So a proxy without
+WebSockets costs one connection now and then, and fails no call.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 
 from .._runtime.core import lock
 from .._runtime.failures import NetworkError, is_io_failure
+from .call import Call
 from .http import Connection
 from .session import Session
 
@@ -38,6 +39,7 @@ class SessionPool:
         self.idle: list[Connection] = []
         self.upgrade: _Upgrade | None = None
         """The one that is under way."""
+        self._is_proxied = False
         self._calls, self._counted_until = 0, -math.inf
         self._pause, self._paused_until = _PAUSE_MIN, -math.inf
 
@@ -59,8 +61,15 @@ class SessionPool:
     def has_room(self) -> bool:
         return len(self.idle) < self._size
 
-    def wants_another(self, now: float) -> bool:
-        """Call it under the lock, after each first attempt over HTTP."""
+    def may_carry(self, call: Call) -> bool:
+        """A proxy's reload lets HTTP requests finish, but may cut WebSockets. Only a retry would hide that."""
+        return not self._is_proxied or call.repeatable or call.repeats_if_cut > 0
+
+    def wants_another(self, call: Call, headers: Mapping[str, str], now: float) -> bool:
+        """Call it under the lock, with the response to each first attempt over HTTP."""
+        self._is_proxied = "server" in headers or "via" in headers  # A member sends neither.
+        if headers.get("leasehold-session") != "json" or not self.may_carry(call):
+            return False
         if now >= self._counted_until:
             self._calls, self._counted_until = 0, now + 1
         self._calls += 1
