@@ -79,7 +79,7 @@ class TakeRequest:
             call.repeatable, call.logged = repeat or counted is True, counted is True
             call.repeats_if_cut = repeats_if_cut
             if call.current_headers is None:  # A session does not carry those.
-                call.operation = self._operation
+                call.operation, call.encoded_body = self._operation, self._encoded_body
             try:
                 reply = await self._transport.send(call, timeout)
             except LeaseholdError as error:
@@ -119,7 +119,6 @@ class TakeRequest:
         call = Call("POST", self._path, body, headers, ("taken",))
         call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
         call.observer, call.current_headers = self._observer, self._current_headers
-        call.encoded_body = self._encoded_body
         self._call = call
         return call
 

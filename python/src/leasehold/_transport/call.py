@@ -59,7 +59,7 @@ class Call:
     operation: tuple[str, str | None] | None = None
     """Its operation and name in a session. Only such a call has a straight-line first attempt, so it must not wait."""
     encoded_body: str | None = None
-    """The body as JSON, if the caller can write that faster than the general encoder."""
+    """For a session: the body as JSON, if the caller can write that faster than the general encoder."""
     keeps_none: bool = False
     """Fields of the body that are None are sent as null, instead of being omitted."""
     repeatable: bool = True

@@ -53,7 +53,7 @@ def _note_problem(call: Call, endpoint: Endpoint, reply: Reply) -> None:
 
 
 def encode_request(client: ClientState, endpoint: Endpoint, call: Call, attempt: int, remaining: float) -> bytes:
-    body = b"" if call.body is None else (call.encoded_body or _encode_body(call)).encode()
+    body = b"" if call.body is None else _encode_body(call).encode()
     headers = {
         "Accept": "application/json",
         "Content-Type": body and "application/json",
