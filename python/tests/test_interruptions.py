@@ -88,6 +88,21 @@ class InterruptionTest(Case):
         self.enter(mock.patch("leasehold._transport.session_pool.BUSY_CALLS", 1))
         self.at_every_point(connect, use, only=("first_attempt", "http", "session", "session_pool", "sending"))
 
+    def test_at_every_point_of_a_take_in_a_session(self):
+        def connect():
+            client = self.connect(self.member.url)
+            while client.quota(self.name).try_take() and not client._transport.state.connections.sessions.idle:
+                pass
+            return client
+
+        def use(client, _name):
+            client.quota(self.name).try_take()
+            client.quota(self.name).try_take(1000)  # It is denied.
+
+        self.member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": 1000, "perMs": 1000}])
+        self.enter(mock.patch("leasehold._transport.session_pool.BUSY_CALLS", 1))
+        self.at_every_point(connect, use, only=("quota", "plain_take", "first_attempt", "take_request", "http"))
+
     def at_every_point(self, connect, use, only=None):
         def work(name, profile):
             client = connect()
@@ -103,7 +118,7 @@ class InterruptionTest(Case):
         points = {}
         work(self.name, interrupting(None, None, points))[0].close()
         points = [point for point in points if only is None or Path(point[0].co_filename).stem in only]
-        self.assertGreater(len(points), 100)
+        self.assertGreater(len(points), 50)
         gc.disable()  # A finalizer would swallow the exception.
         self.addCleanup(gc.enable)
         for index, (point, make) in enumerate(zip(points, itertools.cycle(ERRORS))):

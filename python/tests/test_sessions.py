@@ -91,7 +91,7 @@ class CodecTest(Case):
 
 class OpeningTest(SessionCase):
     def test_only_a_busy_client_opens_a_session(self):
-        wants = partial(session_pool.SessionPool(1).wants_another, Call("POST", ""), {"leasehold-session": "json"})
+        wants = partial(session_pool.SessionPool(1).wants_another, True, {"leasehold-session": "json"})
         with mock.patch.object(session_pool, "BUSY_CALLS", 32):
             self.assertFalse(any(wants(step / 30) for step in range(300)))
             self.assertEqual([wants(20 + step / 40) for step in range(32)], [False] * 31 + [True])
@@ -167,11 +167,32 @@ class ResultTest(SessionCase):
             )
 
         relay = Relay(self, self.member)
-        with mock.patch.object(first_attempt, "_start", return_value=False):
+        with mock.patch.object(first_attempt, "_prepare", return_value=None):
             expected = results(self.connect(relay.url, sessions=False), "a")
         self.assertEqual(results(self.connect(relay.url, sessions=False), "b"), expected)
         self.assertEqual(results(self.connect(relay.url), "c"), expected)
         self.assertGreaterEqual(relay.frames, 10)
+
+    def test_takes_from_a_rate_follow_changes_of_the_quota(self):
+        def define(**settings):
+            self.member.api("PUT", f"/v1/quotas/{name}", perKey=True, bandwidths=[rate], **settings)
+
+        name, rate, relay = f"{self.name}-rate", {"tokens": 4, "perMs": 86_400_000}, Relay(self, self.member)
+        define()
+        client = self.warm(self.connect(relay.url))
+        quota, before = client.quota(name), relay.frames
+        admissions = [quota.try_take(key='"é\\') for _ in range(5)]
+        self.assertEqual([(bool(one), one.remaining) for one in admissions], [(1, 3), (1, 2), (1, 1), (1, 0), (0, 0)])
+        self.assertEqual((admissions[1].charged, sorted(admissions[1].headers)), (1, ["ratelimit", "ratelimit-policy"]))
+        self.assertGreater(admissions[4].retry_after, 3600)
+        self.assertEqual(relay.frames, before + 5)
+
+        define(whenUnavailable="allow")
+        self.assertTrue(quota.try_take(key="k") and client._transport.fails_open[name])
+        define(whenUnavailable="allow", allowances=MONTH["allowances"])
+        self.assertEqual(quota.try_take(key="k").limits[-1].used, 1)
+        relay.cut("response")
+        self.assertEqual(quota.try_take(key="k").limits[-1].used, 2, "it has learned that it may retry")
 
     def test_an_admission_is_an_ordinary_frozen_dataclass(self):
         admission = self.warm(self.connect(self.member.url)).quota(self.name).try_take(key="k")

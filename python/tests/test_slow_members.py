@@ -77,7 +77,9 @@ class SlowMembersTest(Case):
     def setUp(self):
         super().setUp()
         self.let_attempts_time_out()
-        self.enter(mock.patch("leasehold._transport.first_attempt._start", lambda *_: False))  # It needs a real socket.
+        self.enter(
+            mock.patch("leasehold._transport.first_attempt._prepare", lambda *_: None)
+        )  # It needs a real socket.
 
     @contextlib.contextmanager
     def simulate(self, cluster, jitter=max, timeout=5):

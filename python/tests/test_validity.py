@@ -27,7 +27,7 @@ class SimulatedTest(Case):
             "time.monotonic": lambda: self.now,
             "time.time": lambda: self.now + self.wall_step,
             "time.sleep": self.sleep,
-            "leasehold._transport.first_attempt._start": lambda *_: False,  # It needs a real socket.
+            "leasehold._transport.first_attempt._prepare": lambda *_: None,  # It needs a real socket.
             "leasehold._transport.http.Connection.open": self.open,
         }.items():
             patch = mock.patch(target, replacement)

@@ -12,11 +12,13 @@ from typing import Any, Literal, NoReturn, TypedDict
 from urllib.parse import quote, urlencode
 
 from ._config.checks import Duration, check_name, check_seconds, path_of
+from ._quotas.plain_take import try_plain_take
 from ._quotas.take_queue import InOutage, WaitingTake
 from ._quotas.take_request import TakeRequest, send_settle, settle_later
 from ._quotas.takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
 from ._runtime.core import run
 from ._transport.call import OUTAGE, Call
+from ._transport.sending import FirstAttempt
 from ._transport.transport import Transport
 from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
 from .limits import (
@@ -223,18 +225,22 @@ class AsyncQuota:
         repeats_if_cut: int = 0,
     ) -> Admission:
         """If the caller `proceeds` despite an error, whatever was charged stays charged."""
-        pending: WaitingTake | TakeRequest
-        if wait > 0:
-            pending = WaitingTake(self._transport, self.name, take, wait, timeout, in_outage)
-        else:
-            pending = TakeRequest(self._transport, [(self.name, take)])
+        transport, state = self._transport, self._transport.state
+        first = FirstAttempt(state, state.lanes.calls)
+        pending: WaitingTake | TakeRequest | None = None
         try:
-            if isinstance(pending, WaitingTake):
+            if wait > 0:
+                pending = WaitingTake(transport, self.name, take, wait, timeout, in_outage)
                 admission = await pending.run()
             else:
+                result = await try_plain_take(transport, first, self.name, take, timeout, repeats_if_cut > 0)
+                if isinstance(result, Admission):
+                    return result
+                pending = result
                 admission = await pending.send(timeout, repeats_if_cut=repeats_if_cut)
         except BaseException as error:
-            if not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
+            first.close()
+            if pending is not None and not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
                 pending.abandon()
             raise
         if take.is_estimate and admission._failed_open:

@@ -19,12 +19,13 @@ import time
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
-from json.encoder import encode_basestring_ascii as quoted
 from typing import Any
 
 from .._config.checks import path_of
 from .._runtime.core import lock
 from .._transport.call import Call, Observer, Reply
+from .._transport.first_attempt import send_first
+from .._transport.sending import FirstAttempt
 from .._transport.transport import Transport
 from ..errors import LeaseholdError
 from ..quota_settings import too_old
@@ -37,13 +38,11 @@ UPGRADE_CHECK_INTERVAL = 10.0
 """How long a field is omitted after a member has rejected it."""
 _KNOWN_QUOTAS_MAX = 10_000
 _REFUND_TIMEOUT = 5.0
-_NOT_SENT = Call("POST", "", attempts=0)
+_NOT_SENT, _SENT_ONCE = Call("POST", "", attempts=0), Call("POST", "", attempts=1, maybe_executed=True)
 
 
 class TakeRequest:
     """`many` selects the route for several quotas."""
-
-    _encoded_body: str | None = None
 
     def __init__(
         self,
@@ -54,7 +53,7 @@ class TakeRequest:
         current_headers: Callable[[], dict[str, str]] | None = None,
     ) -> None:
         self._transport, self._items, self._observer = transport, items, observer
-        self._key, self._current_headers = _new_key(), current_headers
+        self._key, self._current_headers = new_key(), current_headers
         self._operation: tuple[str, str | None]
         if many:
             self._names, self._is_estimate = tuple(name for name, _ in items), False
@@ -64,11 +63,14 @@ class TakeRequest:
             name, take = items[0]
             self._names, self._is_estimate, self._body = (name,), take.is_estimate, _fields(take)
             self._path, self._operation = _take_path(name), ("take", name)
-            if take.key is not None and take.plan is None and not take.is_estimate:
-                self._encoded_body = f'{{"cost":{take.cost},"key":{quoted(take.key)}}}'
         self._call = _NOT_SENT
+        self._first: FirstAttempt | None = None
         self._admission: Admission | None = None
         """Set once the outcome is known."""
+
+    def take_over(self, key: str, first: FirstAttempt) -> None:
+        """Continues a take whose first attempt has been sent with this key."""
+        self._key, self._call, self._first = key, _SENT_ONCE, first
 
     async def send(self, timeout: float, repeat: bool = False, repeats_if_cut: int = 0) -> Admission:
         """Does not wait for tokens. With `repeat`, it is retried even if that may charge it twice."""
@@ -79,9 +81,13 @@ class TakeRequest:
             call.repeatable, call.logged = repeat or counted is True, counted is True
             call.repeats_if_cut = repeats_if_cut
             if call.current_headers is None:  # A session does not carry those.
-                call.operation, call.encoded_body = self._operation, self._encoded_body
+                call.operation = self._operation
             try:
-                reply = await self._transport.send(call, timeout)
+                if (first := self._first) is None:
+                    reply = await self._transport.send(call, timeout)
+                else:
+                    self._first = None
+                    reply = await send_first(self._transport, call, timeout, False, first)
             except LeaseholdError as error:
                 if call.repeatable or not (call.maybe_executed and error.retryable and await self._may_repeat(until)):
                     raise
@@ -201,7 +207,7 @@ class TakeRequest:
 def refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str | None = None) -> None:
     """Returns the tokens of a counted take that nobody will use, in the background. Rates refill by themselves."""
     if admission._taken_at_ms is not None:
-        request = key or _new_key()
+        request = key or new_key()
         transport.refunds.add(
             ", ".join(name for name, _ in items), lambda: _refund(transport, items, admission, request)
         )
@@ -250,7 +256,7 @@ _keys = "", itertools.count(), 0, 0
 """A random prefix, the numbers that follow it, and the process and the second for which it was drawn."""
 
 
-def _new_key() -> str:
+def new_key() -> str:
     """Drawing each key would release the GIL. A copy of the process, by fork or from a snapshot, draws a new prefix."""
     global _keys
     prefix, numbers, pid, second = _keys

@@ -58,8 +58,6 @@ class Call:
     """The integer fields that a successful response must have."""
     operation: tuple[str, str | None] | None = None
     """Its operation and name in a session. Only such a call has a straight-line first attempt, so it must not wait."""
-    encoded_body: str | None = None
-    """For a session: the body as JSON, if the caller can write that faster than the general encoder."""
     keeps_none: bool = False
     """Fields of the body that are None are sent as null, instead of being omitted."""
     repeatable: bool = True
@@ -106,6 +104,11 @@ class Call:
     on_late_success: Callable[[Reply], None] | None = None
     """For a logged call. A thread reads its late replies as they arrive, until it is superseded, even if it fails."""
     abort: Abort | None = None
+
+    @property
+    def can_repeat(self) -> bool:
+        """Whether it survives a connection that is cut."""
+        return self.repeatable or self.repeats_if_cut > 0
 
     def update_fields(self) -> None:
         """Call it before each attempt."""

@@ -10,10 +10,10 @@ import time
 from functools import partial
 
 from .._runtime.core import lock
-from .._runtime.failures import is_io_failure
+from .._runtime.failures import NetworkError, is_io_failure
 from ..errors import LeaseholdError
 from .call import Call, Reply
-from .http import FIRST_WAIT, POST_BYTES_MAX
+from .http import FIRST_WAIT, POST_BYTES_MAX, Connection
 from .messages import encode_request, encode_session_request, encode_upgrade, reply_of
 from .retries import send
 from .sending import FirstAttempt
@@ -24,109 +24,122 @@ _DECISIONS = (None, "QUOTA_EXCEEDED", "LEASE_HELD")
 _FRESH = 0.001
 
 
-async def send_first(client: ClientState, call: Call, timeout: float, cleanup: bool) -> Reply:
-    """Like `send`."""
+async def send_first(
+    client: ClientState, call: Call, timeout: float, cleanup: bool, sent: FirstAttempt | None = None
+) -> Reply:
+    """Like `send`. `sent` is the call's first attempt, if the caller has made that itself."""
     state = client.state
-    first = FirstAttempt(state, state.lanes.cleanups if cleanup else state.lanes.calls)
+    first = sent or FirstAttempt(state, state.lanes.cleanups if cleanup else state.lanes.calls)
     try:
-        if not _start(client, first, call, timeout):
-            first.close()
-            return await send(client, call, timeout, cleanup, None)
-        reply = None
-        if len(first.lane.admitted) > 1:  # By its next turn, a busy process usually has the response.
-            await state.runtime.pass_turn()
-            reply = _finish(client, first, call)
-        if first.failure is None and first.response is None and first.connection is not None:
-            await state.runtime.ready(first.connection.socket, False, timeout if timeout < FIRST_WAIT else FIRST_WAIT)
-            reply = _finish(client, first, call)
-        if reply is not None:
-            return reply
-        return await send(client, call, timeout, cleanup, None, first)
+        if sent is None:
+            if (request := _prepare(client, first, call, timeout)) is None:
+                first.close()
+                return await send(client, call, timeout, cleanup, None)
+            call.maybe_executed, call.attempts = True, None if call.attempts is None else 1
+            first.sent = client.clock.now()
+            await exchange(first, request, timeout)
+        return _finish(client, first, call) or await send(client, call, timeout, cleanup, None, first)
     except BaseException:
         first.close()
         raise
 
 
-def _start(client: ClientState, first: FirstAttempt, call: Call, timeout: float) -> bool:
-    """Returns whether the request may have been sent."""
-    state, lane, secrets, now = first.state, first.lane, client.secrets, time.monotonic()
-    if call.attempts or call.maybe_executed or call.background or now >= secrets.fresh_until:
-        return False
-    if state.activity.draining or client.disconnected or (call.abort is not None and call.abort.requested):
-        return False
-    connections = state.connections
+def check_out(
+    client: ClientState, first: FirstAttempt, can_repeat: bool, needs_session: bool = False
+) -> Connection | None:
+    """Gives the attempt a place in its lane, and an idle session or connection, if that needs no waiting."""
+    state, secrets, now = first.state, client.secrets, time.monotonic()
+    if now >= secrets.fresh_until or client.disconnected or state.activity.draining:
+        return None
+    connections, sessions = state.connections, state.connections.sessions
     with lock():
         endpoint = first.endpoint = connections.endpoints[0]
-        first.opened_with = endpoint, secrets.credential, secrets.context
-        idle = connections.idle[endpoint]
-        if connections.sessions.may_carry(call) and connections.sessions.newest(first.opened_with, now) is not None:
-            idle = connections.sessions.idle
-        if not idle or not lane.try_enter(first):
-            return False
+        first.opened_with, first.started = (endpoint, secrets.credential, secrets.context), now
+        has_session = (can_repeat or not sessions.is_proxied) and sessions.newest(first.opened_with, now)
+        idle = sessions.idle if has_session else connections.idle[endpoint]
+        if not idle or (needs_session and not has_session) or not first.lane.try_enter(first):
+            return None
         connection = first.connection = idle[-1]
         del idle[-1]
-    session = connection.session
-    if not ((session is not None and now - connection.idle_since < _FRESH) or connection.reusable()):
-        return False
-    call.update_fields()
-    remaining = timeout if call.logged or not call.repeatable else min(timeout, call.patience)
-    if session is None:
-        request = encode_request(client, endpoint, call, 1, remaining)
-    else:
-        request = encode_session_request(client, call, remaining)
-    if len(request) > POST_BYTES_MAX:
-        return False
-    if call.attempts is not None:
-        call.attempts = 1
-    call.maybe_executed, first.sent, first.started = True, client.clock.now(), now
-    try:
-        connection.post(request if session is None else session.frame(request))
-    except OSError as error:
-        if not is_io_failure(error):
-            raise
-        first.failure = error
-    return True
+    return connection if (has_session and now - connection.idle_since < _FRESH) or connection.reusable() else None
 
 
-def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | None:
-    """Returns None unless a decision has arrived."""
-    state, connection, endpoint = first.state, first.connection, first.endpoint
+async def exchange(first: FirstAttempt, request: bytes, timeout: float) -> None:
+    """Sends the request, and sets the attempt's `response` or `failure` if either comes promptly."""
+    connection, runtime = first.connection, first.state.runtime
     assert connection is not None
-    if first.failure is not None:
-        return None
     try:
-        response = first.response = connection.poll()
-        if response is None or response[0] not in (200, 409, 429):
-            return None
-        reply = reply_of(client, call, endpoint, response, first.sent, earlier=False)
-    except LeaseholdError:
-        return None  # The retry loop decodes the response again.
+        connection.post(request if connection.session is None else connection.session.frame(request))
+        if len(first.lane.admitted) > 1:  # By its next turn, a busy process usually has the response.
+            await runtime.pass_turn()
+            first.response = connection.poll()
+        if first.response is None:
+            await runtime.ready(connection.socket, False, timeout if timeout < FIRST_WAIT else FIRST_WAIT)
+            first.response = connection.poll()
     except OSError as error:
         if not is_io_failure(error):
             raise
         first.failure = error
-        return None
-    if (code := reply.code) not in _DECISIONS:
-        return None
-    connections, now = state.connections, time.monotonic()
+
+
+def check_in(client: ClientState, first: FirstAttempt) -> None:
+    """Ends an attempt that has been decided."""
+    state, lane, connection, endpoint = first.state, first.lane, first.connection, first.endpoint
     with lock():
-        first.lane.answered_at = connections.answered_at[endpoint] = now
-        if (idle := connections.place_for(connection, endpoint)) is not None:
-            sessions = connections.sessions
-            if connection.session is None and client.uses_sessions and sessions.wants_another(call, reply.headers, now):
-                sessions.start_upgrade(connection, first.opened_with, partial(encode_upgrade, client, endpoint), now)
-                first.connection = None
-            else:
-                first.connection = None
-                idle.append(connection)
-        if first.connection is None and not first.lane.queue:
-            first.lane.admitted.discard(first)
+        lane.answered_at = state.connections.answered_at[endpoint] = time.monotonic()
+        if connection is not None and (idle := state.connections.place_for(connection, endpoint)) is not None:
+            first.connection = None
+            idle.append(connection)
+        if first.connection is None and not lane.queue:
+            lane.admitted.discard(first)
         else:
             first.close()
     client.secrets.accepted()
     state.budget.earn()
-    if call.logged and code != "QUOTA_EXCEEDED":
-        state.write_patience.answered(min(now - first.started, FIRST_WAIT))  # Any more was a stall.
+
+
+def _prepare(client: ClientState, first: FirstAttempt, call: Call, timeout: float) -> bytes | None:
+    if call.attempts or call.maybe_executed or call.background or (call.abort is not None and call.abort.requested):
+        return None
+    if (connection := check_out(client, first, call.can_repeat)) is None:
+        return None
+    call.update_fields()
+    remaining = timeout if call.logged or not call.repeatable else min(timeout, call.patience)
+    if connection.session is None:
+        request = encode_request(client, first.endpoint, call, 1, remaining)
+    else:
+        request = encode_session_request(client, call, remaining)
+    return request if len(request) <= POST_BYTES_MAX else None
+
+
+def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | None:
+    """Returns None unless a decision has arrived. The retry loop then decodes the response again."""
+    if first.response is None or first.response[0] not in (200, 409, 429):
+        return None
+    try:
+        reply = reply_of(client, call, first.endpoint, first.response, first.sent, earlier=False)
+    except (LeaseholdError, NetworkError):
+        return None
+    if reply.code not in _DECISIONS:
+        return None
+    if client.uses_sessions and first.connection is not None and first.connection.session is None:
+        _upgrade_if_busy(client, first, first.connection, call, reply)
+    check_in(client, first)
+    if call.logged and reply.code != "QUOTA_EXCEEDED":
+        # Any more than FIRST_WAIT was a stall.
+        first.state.write_patience.answered(min(time.monotonic() - first.started, FIRST_WAIT))
     if call.observer is not None:
         call.observer.answered()
     return reply
+
+
+def _upgrade_if_busy(
+    client: ClientState, first: FirstAttempt, connection: Connection, call: Call, reply: Reply
+) -> None:
+    connections, now = first.state.connections, time.monotonic()
+    with lock():
+        is_wanted = connections.sessions.wants_another(call.can_repeat, reply.headers, now)
+        if is_wanted and connections.place_for(connection, first.endpoint) is not None:
+            encode = partial(encode_upgrade, client, first.endpoint)
+            connections.sessions.start_upgrade(connection, first.opened_with, encode, now)
+            first.connection = None

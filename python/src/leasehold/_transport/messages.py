@@ -61,7 +61,7 @@ def encode_request(client: ClientState, endpoint: Endpoint, call: Call, attempt:
         # Another cluster may have issued the same fencing token to someone else.
         "Leasehold-Cluster-Id": client.cluster_id,
         "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
-        "Leasehold-Remaining-Ms": _remaining_ms(remaining),
+        "Leasehold-Remaining-Ms": remaining_ms(remaining),
         **call.headers,
     }
     return _head(client, endpoint, call.method, call.path, headers) + body
@@ -78,8 +78,8 @@ def encode_session_request(client: ClientState, call: Call, remaining: float) ->
     operation, name = call.operation
     key, cluster_id = call.headers.get("Idempotency-Key"), call.headers.get("Leasehold-Cluster-Id", client.cluster_id)
     identity = f"{quoted(key) if key else 'null'},{quoted(cluster_id) if cluster_id else 'null'}"
-    body = call.encoded_body or _encode_body(call)
-    return f'["{operation}",{quoted(name) if name else "null"},{_remaining_ms(remaining)},{identity},{body}]'.encode()
+    body = _encode_body(call)
+    return f'["{operation}",{quoted(name) if name else "null"},{remaining_ms(remaining)},{identity},{body}]'.encode()
 
 
 def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, headers: Mapping[str, object]) -> bytes:
@@ -92,7 +92,7 @@ def _head(client: ClientState, endpoint: Endpoint, method: str, path: str, heade
     return f"{head}{lines}\r\n".encode("latin-1")
 
 
-def _remaining_ms(remaining: float) -> int:
+def remaining_ms(remaining: float) -> int:
     return 10_000 if remaining > 10 else int(remaining * 1000) if remaining > 0.001 else 1
 
 

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 
 from .._runtime.core import lock
 from .._runtime.failures import NetworkError, is_io_failure
-from .call import Call
 from .http import Connection
 from .session import Session
 
@@ -39,7 +38,8 @@ class SessionPool:
         self.idle: list[Connection] = []
         self.upgrade: _Upgrade | None = None
         """The one that is under way."""
-        self._is_proxied = False
+        self.is_proxied = False
+        """A proxy's reload lets HTTP requests finish, but may cut WebSockets. Only a retry would hide that."""
         self._calls, self._counted_until = 0, -math.inf
         self._pause, self._paused_until = _PAUSE_MIN, -math.inf
 
@@ -61,14 +61,10 @@ class SessionPool:
     def has_room(self) -> bool:
         return len(self.idle) < self._size
 
-    def may_carry(self, call: Call) -> bool:
-        """A proxy's reload lets HTTP requests finish, but may cut WebSockets. Only a retry would hide that."""
-        return not self._is_proxied or call.repeatable or call.repeats_if_cut > 0
-
-    def wants_another(self, call: Call, headers: Mapping[str, str], now: float) -> bool:
+    def wants_another(self, can_repeat: bool, headers: Mapping[str, str], now: float) -> bool:
         """Call it under the lock, with the response to each first attempt over HTTP."""
-        self._is_proxied = "server" in headers or "via" in headers  # A member sends neither.
-        if headers.get("leasehold-session") != "json" or not self.may_carry(call):
+        self.is_proxied = "server" in headers or "via" in headers  # A member sends neither.
+        if headers.get("leasehold-session") != "json" or (self.is_proxied and not can_repeat):
             return False
         if now >= self._counted_until:
             self._calls, self._counted_until = 0, now + 1
