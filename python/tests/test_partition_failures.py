@@ -79,9 +79,13 @@ class Failures(PartitionCase):
 
     def test_a_partition_that_fails_everywhere_makes_no_worker_with_others_leave(self):
         def work(partition, *_):
-            return refuse() if partition == 0 else "idle"
+            time.sleep(0.01)
+            return refuse() if partition == 0 and poisoned.is_set() else "again"
 
+        poisoned = threading.Event()
         workers = [self.start(work, count=4) for _ in range(2)]
+        until(lambda: [len(one.owned) for one in workers] == [2, 2])
+        poisoned.set()
         until(lambda: len(self.member.job(self.name).get("slots", ())) == 4 and self.slot(0)["failures"] >= 6)
         self.assertNotIn("has left the group", str([one.errors for one in workers]))
 
@@ -92,6 +96,8 @@ class Failures(PartitionCase):
             tries.append(lease.token)
             if len(tries) <= 3:
                 expire(lease)
+                # The release stands in for the expiry at the cluster, which comes after the report.
+                until(lambda: self.slot(0)["hangingCalls"] == len(tries))
                 lease.release()
                 unblock.wait()
             return "idle"
