@@ -11,6 +11,7 @@ from support import HANG, Case, Stub, forward, secure_member, shared_member, unt
 from leasehold import AsyncClient, LeaseholdError, LeaseLostError
 from leasehold._runtime import core as _runtime
 from leasehold._runtime import stalls as _stalls
+from leasehold._runtime import timers as _timers
 from leasehold._transport import retries
 
 
@@ -183,3 +184,14 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
                 await lease.renew()
                 self.advance(1000)
         self.assertNotIn("stalled", str(caught.exception))
+
+
+class TimerThreadTest(Case):
+    def test_it_lingers_briefly_even_if_a_test_has_moved_the_clock(self):
+        self.enter(mock.patch.object(_timers, "_LINGER", 0.05))
+        timers = _timers.Timers()
+        with _runtime.lock():
+            timers.schedule(print, 60)
+            with mock.patch("time.monotonic", return_value=time.monotonic() + 86400):
+                timers.cancel(print)
+        until(lambda: not timers.running)

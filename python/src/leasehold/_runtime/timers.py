@@ -118,7 +118,8 @@ class Timers:
                         heapq.heappop(self._heap)
                     now = time.monotonic()
                     at = self._heap[0][0] if self._heap else math.inf
-                    self._wake_at = min(at, self._linger_until) if now < self._linger_until else at
+                    is_lingering = now < self._linger_until <= now + _LINGER  # Tests can turn the clock back.
+                    self._wake_at = min(at, self._linger_until) if is_lingering else at
                     if (delay := self._wake_at - now) == math.inf:
                         self._wakeup = None
                         return
@@ -127,7 +128,7 @@ class Timers:
                 if delay <= 0:
                     function()
                 else:
-                    run(wakeup.wait(delay))
+                    run(wakeup.wait(min(delay, _PERIOD)))
         except BaseException:
             with lock():  # One failure must not stop the renewals of every lease.
                 self._wakeup = None
