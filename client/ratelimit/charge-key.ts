@@ -1,4 +1,5 @@
 /** Charges a request to one key of a per-key quota. The cluster decides, unless the breaker is open. */
+import { NO_KEY } from '@leasehold/protocol'
 import { invalidArgument, LeaseholdError, NeverAdmittedError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
 import { BREAKER, type QuotaInternals } from '../quota/internals.js'
@@ -15,7 +16,7 @@ import {
   withoutDecision,
 } from './charge.js'
 import { admitInFlight, DEFAULT_WAIT_MS, type MarkedAdmission } from './in-flight.js'
-import { type KeyAndCost, NO_KEY, warn } from './key-and-cost.js'
+import { type KeyAndCost, warn } from './key-and-cost.js'
 import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
 import { errorVerdict, PASSES, toVerdict, toVerdictWithoutPlan, type Verdict } from './verdict.js'
 

@@ -9,12 +9,13 @@
  * - A request is marked before its take and unmarked after its refund, so an empty key without a mark is used up.
  * - A request marks only if it expects tokens, so rejected requests cannot keep each other waiting.
  */
-import { LIMITS, type LimitState } from '@leasehold/protocol'
+
+import { createHash } from 'node:crypto'
+import { hashedKey, IN_FLIGHT_PREFIX, LIMITS, type LimitState } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import type { QuotaInternals } from '../quota/internals.js'
 import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
-import { hashKey, MARKER_PREFIX } from './key-and-cost.js'
 
 /** How long a request waits for a decision if `wait` is not set. */
 export const DEFAULT_WAIT_MS = 250
@@ -58,7 +59,8 @@ const limitsOf = ({ limits, limit, windowMs, resetMs }: Admission): readonly Lim
   limits ?? (windowMs ? [{ kind: 'rate', limit, windowMs, resetMs }] : [])
 const isRate = ({ kind }: Limit): boolean => kind === 'rate'
 
-const markerOf = (key: string, wallMs: number) => `${MARKER_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashKey(key)}`
+const markerOf = (key: string, wallMs: number) =>
+  `${IN_FLIGHT_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashedKey(key, createHash)}`
 
 /**
  * Returns null if the key needs no marker, and an admission if the quota fails open. Such a decision takes 1.5 s, so a

@@ -3,16 +3,10 @@
  * propagated, so that the request cannot go uncounted or undercharged.
  */
 import { createHash } from 'node:crypto'
-import { isWellFormed, LIMITS, utf8Bytes } from '@leasehold/protocol'
+import { joinKeyParts, keyOfText, LIMITS, NO_KEY } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
 
 const SKIPPED: KeyAndCost = Object.freeze({ cost: 0, key: undefined })
-
-/** Key of the bucket shared by all requests that have no key. */
-export const NO_KEY = '(no key)'
-
-/** The start of the keys that in-flight.ts uses. No request's key has it. */
-export const MARKER_PREFIX = '(in flight) '
 
 export type Awaitable<T> = T | PromiseLike<T>
 
@@ -144,16 +138,7 @@ export function rateLimitKey(key: Key): string {
   return toKey(key) ?? NO_KEY
 }
 
-/** Converts a value to a valid quota key. A string that is too long, reserved or not well-formed Unicode is hashed. */
-function toKey(value: unknown): string | null {
-  const text = stringifyKey(value)
-  if (text === null || text.trim() === '') return null
-  const fits = text.length <= LIMITS.quotaKeyBytesMax && utf8Bytes(text) <= LIMITS.quotaKeyBytesMax
-  return fits && isWellFormed(text) && !text.startsWith(MARKER_PREFIX) ? text : hashKey(text)
-}
-
-export const hashKey = (text: string): string =>
-  `sha256:${createHash('sha256').update(text, 'utf16le').digest('base64url')}`
+const toKey = (value: unknown): string | null => keyOfText(stringifyKey(value), createHash)
 
 function stringifyKey(value: unknown): string | null {
   if (typeof value === 'string') return value
@@ -162,16 +147,6 @@ function stringifyKey(value: unknown): string | null {
   if (Number.isNaN(value)) warn('key', 'returned NaN, which counts as no key')
   if (value === undefined || value === null || Number.isNaN(value)) return null
   throw invalid(`key must return a string, a number or an array of strings, not ${typeof value}`)
-}
-
-/**
- * Joins key parts, escaping the separator so that a caller who controls one part cannot reach another caller's
- * bucket. Returns null if all parts are missing.
- */
-function joinKeyParts(texts: readonly (string | null)[]): string | null {
-  if (texts.length < 2) return texts[0] ?? null
-  if (texts.every((text) => text === null || text.trim() === '')) return null
-  return texts.map((text) => (text ?? '').replace(/[%,]/g, encodeURIComponent)).join(', ')
 }
 
 export const isPromise = (value: unknown): value is PromiseLike<unknown> =>

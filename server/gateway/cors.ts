@@ -1,6 +1,7 @@
 /** What a check does for browsers on other origins: the buckets of CORS preflights, and readable rejections. Pure. */
+import { NO_KEY } from '@leasehold/protocol'
 import { GATEWAY_LIMITS as L } from './limits.js'
-import { headerValue, NO_KEY } from './request-key.js'
+import { headerValue } from './request-key.js'
 import type { Rule } from './rule.js'
 
 /**

@@ -31,7 +31,7 @@ export async function loadGatewayPort(
   credentials: Credentials | null,
   memberConnectionsMax: number,
 ): Promise<GatewayPort> {
-  // Imported lazily, because it loads part of the client library.
+  // Imported lazily, because it loads HTTP/2 and protobufjs.
   const { Gateway } = await import('../gateway/index.js')
   const options = {
     principal,

@@ -86,12 +86,7 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
-  // Shares the middleware's key functions, so that both charge the same buckets.
-  'server/gateway': policy(
-    ['server/intake', 'server/listener', 'server/tls'],
-    [],
-    ['@leasehold/client/ratelimit', 'node:*'],
-  ),
+  'server/gateway': policy(['server/intake', 'server/listener', 'server/tls'], [], ['protobufjs', 'node:*']),
   'server/member': { ...policy(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), deepImports: true },
   'server/cli': ANY,
   'server/bin': ANY,
