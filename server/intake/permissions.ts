@@ -12,6 +12,7 @@ import {
   ProtocolError,
   RIGHTS_FORMAT,
   TAKE,
+  type Taken,
   type TakeRequest,
   type Verb,
 } from '@leasehold/protocol'
@@ -61,12 +62,17 @@ export function redact(
   replica: Replica,
 ): Admission | Denial {
   if (decision.outcome === 'admitted') {
-    if (decision.reply.limits === undefined) return decision
-    // They are those of the first item.
-    const { quota, key } = items[0]!
-    const mapped = replica.state.quotaSpec(quota)?.keys.find((pair) => pair[0] === key)?.[1]
-    if (mapped === undefined || auth.may('quota:read', mapped)) return decision
-    return { ...decision, reply: { ...decision.reply, limits: undefined } }
+    const { reply, balances } = decision
+    if (reply.limits === undefined && balances === undefined) return decision
+    const shown = (taken: Taken, at: number): Taken => {
+      const { quota, key } = items[at]!
+      const mapped = replica.state.quotaSpec(quota)?.keys.find((pair) => pair[0] === key)?.[1]
+      return mapped === undefined || auth.may('quota:read', mapped) ? taken : { ...taken, limits: undefined }
+    }
+    // The reply describes the first item.
+    const first = shown(reply, 0)
+    if (balances !== undefined) return { ...decision, reply: first, balances: balances.map(shown) }
+    return first === reply ? decision : { ...decision, reply: first }
   }
   const { detail, retryAfterMs, remaining, limit, resetMs, quota: usedUp, windowMs } = decision.reply
   if (usedUp === undefined || items.some(({ quota }) => quota === usedUp) || auth.may('quota:read', usedUp))

@@ -2,7 +2,7 @@
  * Serves requests from the tokens that this member holds, for both shared and per-key quotas. It must never hand out a
  * token twice, or one whose allotment has expired.
  */
-import { DRAWN, OK, share } from '@leasehold/protocol'
+import { DRAWN, OK, share, type TakeItem } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from './limits.js'
 import {
   AWAITING,
@@ -94,11 +94,13 @@ export class Dispenser {
     }
     const how = needs.every(({ account }) => account.how === 'exact') ? 'exact' : 'key'
     const skipped = lacking.flatMap(({ account }) => this.#validator.itemsOf(take.items, account))
+    const needOf = (item: TakeItem) => needs.find(({ account }) => this.#validator.itemsOf([item], account).length > 0)
     take.done({
       kind: 'granted',
       tokens: needs[0]!.tokens,
       how,
       bucket: this.#afterTake(needs[0]!, nowMs),
+      bucketOf: (item) => this.#afterTake(needOf(item) ?? needs[0]!, nowMs),
       holds,
       skipped,
     })

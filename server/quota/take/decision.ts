@@ -17,6 +17,8 @@ export interface Admission {
   readonly reply: Taken
   /** If `reply.how` is `shadow`, the item that is over its limit. Otherwise the first. */
   readonly item: TakeItem
+  /** With `withBalances` and several items: for each, the reply that a take of it alone would have. */
+  readonly balances?: readonly Taken[]
 }
 
 export interface Denial {

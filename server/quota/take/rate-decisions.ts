@@ -14,7 +14,7 @@ import { LEADER_UNAVAILABLE, type QuotaReplies } from '../replies.js'
 import type { Suspension } from '../suspensions.js'
 import type { Admission, Decision, Denial } from './decision.js'
 import { applyPolicy } from './policy.js'
-import type { Bucket, Lacking, RateResult } from './rate-request.js'
+import type { Bucket, Granted, Lacking, RateResult } from './rate-request.js'
 import type { Rates } from './rates.js'
 
 /** A result that does not make the take start over. */
@@ -56,6 +56,14 @@ export class RateDecisions {
       ruling,
       true,
     )
+  }
+
+  /** The admission of each item of a grant. */
+  admissions(items: readonly TakeItem[], { bucket, bucketOf, how, skipped }: Granted): readonly Admission[] {
+    return items.map((item) => {
+      const isOver = skipped?.includes(item) === true
+      return admission(item, bucketOf?.(item) ?? bucket, item.cost, isOver ? 'shadow' : how, isOver)
+    })
   }
 
   /** The denial of a paused or blocked item. It shows the limit that otherwise applies. */

@@ -64,6 +64,8 @@ export interface Granted {
   readonly bucket: Bucket
   /** With several items: the shared tokens, which must be kept or returned. A lone item's are already spent. */
   readonly holds?: readonly Hold[]
+  /** With several buckets: the item's. It must be called during `done`. */
+  readonly bucketOf?: (item: TakeItem) => Bucket
   /** Items of shadow quotas that lacked tokens, and were not charged, in a take whose other items had them. */
   readonly skipped?: readonly TakeItem[]
 }

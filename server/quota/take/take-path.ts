@@ -248,6 +248,8 @@ export class TakePath {
     }
     const decision = this.#decisions.decide(items, take.request.mode, result, nowMs)
     const grant = result.kind === 'granted' ? result : null
+    if (take.request.withBalances && items.length > 1)
+      take.admissions = grant && this.#decisions.admissions(items, grant)
     if (take.ended) rates.giveBack(items, grant, nowMs)
     else if (!isCounted || decision.outcome === 'failed') {
       rates.keep(grant, nowMs)
@@ -355,7 +357,19 @@ export class TakePath {
     const how = decision.outcome === 'admitted' && !take.isRead ? decision.reply.how : null
     if (how === 'shadow' || how === 'unavailable')
       this.#deps.telemetry.gauge(`quota_admitted_${how}`, ++this.#admittedAnyway[how])
-    this.#deps.replies.decide(take, decision)
+    if (decision.outcome !== 'admitted' || take.admissions === null) this.#deps.replies.decide(take, decision)
+    else {
+      const balances = take.admissions.map((rates) => this.#withAllowances(take, rates).reply)
+      this.#deps.replies.decide(take, { ...decision, balances })
+    }
+  }
+
+  #withAllowances(take: Take, rates: Admission): Admission {
+    const { item, reply } = rates
+    const standing = this.#standingOf(take, item)
+    if (standing === null) return rates
+    const limits = [...this.#ratesIn(item, rates), ...allowancesOf(standing, 0)]
+    return countedAdmission(item, reply, standing.shadow, limits, reply)
   }
 
   #reject(take: Take, rejection: Rejection): void {

@@ -3,7 +3,7 @@ import { TAKE, TAKE_WAIT_MS_MIN, type TakeItem, type TakeRequest } from '@leaseh
 import type { Fingerprint } from '../../replica/index.js'
 import { fingerprintOf, NO_FINGERPRINT } from '../allowances/usage-log.js'
 import type { Rejection } from '../replies.js'
-import type { TakeRecipient } from './decision.js'
+import type { Admission, TakeRecipient } from './decision.js'
 import type { Wait } from './rate-request.js'
 
 /**
@@ -65,6 +65,8 @@ export class Take {
   fenced = false
   /** It has waited in a queue, so overload must not turn it away. */
   hasWaited = false
+  /** With `withBalances`: each item's admission by its rates. */
+  admissions: readonly Admission[] | null = null
   /** See `TakeRequest.behind`. */
   behind: number
   #fingerprint: Fingerprint | null = null
