@@ -1,8 +1,11 @@
 /** What a check does for browsers on other origins: the buckets of CORS preflights, and readable rejections. Pure. */
+import type { IncomingMessage } from 'node:http'
 import { NO_KEY } from '@leasehold/protocol'
 import { GATEWAY_LIMITS as L } from './limits.js'
 import { headerValue } from './request-key.js'
 import type { Rule } from './rule.js'
+
+type Request = Pick<IncomingMessage, 'method' | 'rawHeaders'>
 
 /**
  * The keys to try in order, until one admits the request. With none, it is admitted without a charge.
@@ -12,14 +15,14 @@ import type { Rule } from './rule.js'
  * limited. They get two buckets: one would run out together with that of the real requests, and the browser would never
  * send the request that gets the 429. The address's own bucket comes last, because it may have a larger plan.
  */
-export function keysToTry(rule: Rule, key: string, rawHeaders: readonly string[]): readonly string[] {
-  if (!rule.separatesPreflights || !isPreflight(rawHeaders)) return [key]
+export function keysToTry(rule: Rule, key: string, request: Request): readonly string[] {
+  if (!rule.separatesPreflights || !isPreflight(rule, request)) return [key]
   if (rule.source?.kind === 'address') return [`preflight-1:${key}`, `preflight-2:${key}`, key]
   return key === NO_KEY ? [] : [key]
 }
 
-const isPreflight = (rawHeaders: readonly string[]): boolean =>
-  headerValue(rawHeaders, 'x-forwarded-method') === 'OPTIONS' &&
+const isPreflight = ({ form }: Rule, { method, rawHeaders }: Request): boolean =>
+  (form === 'authz' ? method : headerValue(rawHeaders, 'x-forwarded-method')) === 'OPTIONS' &&
   headerValue(rawHeaders, 'origin') !== '' &&
   headerValue(rawHeaders, 'access-control-request-method') !== ''
 

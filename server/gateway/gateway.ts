@@ -1,22 +1,27 @@
 /**
- * The gateway port: serves `GET /v1/check/{quota}` to reverse proxies, as one configured principal. It uses bare
- * `node:http`, because it is in the path of every request of the service that it protects.
+ * The gateway port: serves checks to reverse proxies, and the rate limit service to Envoy, as one configured principal.
+ * It uses bare `node:http`, because it is in the path of every request of the service that it protects.
  */
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, ListenOptions, Socket } from 'node:net'
-import { ERRORS, OK, OP, ProtocolError, type Rights } from '@leasehold/protocol'
+import { OK, OP, ProtocolError, type Rights } from '@leasehold/protocol'
 import { AuthContext, CLIENT_BYTES, headerBytes, type Intake, MemoryAccount, USE } from '../intake/index.js'
 import { drainAcceptQueue } from '../listener/index.js'
 import type { TlsClientPort } from '../tls/index.js'
-import { GatewayConnection } from './connection.js'
+import { Check, type CheckConnection } from './check.js'
 import { keysToTry } from './cors.js'
+import { RateLimitService } from './envoy/service.js'
+import { FailureLog } from './failure-log.js'
 import { GATEWAY_LIMITS as L } from './limits.js'
 import { Outcomes } from './outcomes.js'
+import { divertHttp2 } from './preface.js'
 import { idempotencyKeyOf } from './request-id.js'
 import { headerValue, requestKey } from './request-key.js'
-import { parseRule, type Rule } from './rule.js'
+import { sendAdmitted } from './responses.js'
+import { parseRule, type Rule, withoutUserPath } from './rule.js'
 import { matchesSecret, SECRET_HEADER } from './secrets.js'
+import { TakesInFlight } from './takes-in-flight.js'
 import type { TrustedProxies } from './trusted-proxies.js'
 
 export interface GatewayOptions {
@@ -47,13 +52,21 @@ class GatewayAuth extends AuthContext {
   }
 }
 
+interface Connection extends CheckConnection {
+  /** Whether the other end is in `--trusted-proxies`. */
+  readonly isTrustedProxy: boolean
+  readonly account: MemoryAccount
+}
+
 export class Gateway {
   readonly #options: GatewayOptions
   readonly #server: Server
   readonly #auth: AuthContext
   readonly #outcomes: Outcomes
-  readonly #connections = new Map<Socket, GatewayConnection>()
-  readonly #accounts = new WeakMap<Socket, MemoryAccount>()
+  readonly #failures: FailureLog
+  readonly #envoy: RateLimitService
+  readonly #sockets = new Set<Socket>()
+  readonly #connections = new Map<Socket, Connection>()
   readonly #rules = new Map<string, Rule>()
   #draining = false
   #probedAtMs = Number.NEGATIVE_INFINITY
@@ -62,7 +75,13 @@ export class Gateway {
     const { intake, port } = options
     this.#options = options
     this.#auth = new GatewayAuth(intake, options.principal)
-    this.#outcomes = new Outcomes(intake)
+    this.#failures = new FailureLog(intake)
+    this.#outcomes = new Outcomes(intake, this.#failures)
+    this.#envoy = new RateLimitService(intake, this.#auth, this.#failures, {
+      authenticate: (socket, secret, disconnect) => this.#authenticate(socket, secret, disconnect),
+      checkUnlocked: () => this.#checkUnlocked(),
+      probe: (respond) => this.#probe(respond),
+    })
     const http = {
       maxHeaderSize: L.headerBytesMax,
       headersTimeout: L.requestMs,
@@ -74,10 +93,14 @@ export class Gateway {
     const listener = (request: IncomingMessage, response: ServerResponse) => {
       response.sendDate = false
       if (this.#draining) response.shouldKeepAlive = false
-      if (request.url === '/readyz') this.#handleProbe(response)
+      if (request.url === '/readyz')
+        this.#probe((isReady) => response.writeHead(isReady ? 200 : 503, { 'Content-Length': 0 }).end())
       else this.#handleCheck(request, response)
     }
-    this.#server = port === null ? createServer(http, listener) : port.createServer(http, listener)
+    // Traefik and Caddy offer both protocols, and checks need the first.
+    const https = { ...http, ALPNProtocols: ['http/1.1', 'h2'] }
+    this.#server = port === null ? createServer(http, listener) : port.createServer(https, listener)
+    divertHttp2(this.#server, port === null ? 'connection' : 'secureConnection', (socket) => this.#envoy.accept(socket))
     // By default Node drops the headers after a certain count, so padding could hide the key.
     this.#server.maxHeadersCount = 0
     this.#server.maxConnections = options.connectionsMax
@@ -96,12 +119,15 @@ export class Gateway {
     }
     const account = new MemoryAccount(intake.memory, { shed: () => socket.destroy() })
     account.add(USE.gateway, bytes)
-    socket.once('close', () => account.close())
+    this.#sockets.add(socket)
+    socket.once('close', () => {
+      this.#sockets.delete(socket)
+      account.close()
+    })
   }
 
   /** A check that was not decided at once keeps its headers, which may be large, until its response is sent. */
-  #countCheck(request: IncomingMessage, response: ServerResponse): void {
-    const account = this.#accounts.get(request.socket)!
+  #countCheck({ account }: Connection, request: IncomingMessage, response: ServerResponse): void {
     const bytes = CLIENT_BYTES.httpRequest + headerBytes(request)
     account.add(USE.query, bytes)
     response.on('finish', () => account.add(USE.query, -bytes))
@@ -123,70 +149,78 @@ export class Gateway {
   async close(): Promise<void> {
     const { clock } = this.#options.intake
     this.#draining = true
-    for (const connection of this.#connections.values()) connection.drain()
+    for (const { takes } of this.#connections.values())
+      for (const { response } of takes.callers()) response.shouldKeepAlive = false
     if (clock.monotonicMs() - this.#probedAtMs < L.probedWithinMs)
       await new Promise<void>((resolve) => clock.after(L.unreadyMs, resolve))
     await drainAcceptQueue(this.#server, L.drainMs / 2)
-    const cancel = clock.after(L.drainMs, () => this.#server.closeAllConnections())
-    await new Promise((resolve) => this.#server.close(resolve))
+    const cancel = clock.after(L.drainMs, () => {
+      for (const socket of this.#sockets) socket.destroy()
+    })
+    const closed = new Promise((resolve) => this.#server.close(resolve))
+    this.#envoy.drain()
+    await closed
     cancel()
+    await this.#envoy.close()
   }
 
   get #isLocked(): boolean {
     return this.#options.awaitsAuthentication && !this.#options.intake.replica.state.access.enabled
   }
 
-  /** Traefik and Caddy need this to avoid a member without quorum. As on the client port, it needs no credential. */
-  #handleProbe(response: ServerResponse): void {
-    const { clock, replica } = this.#options.intake
-    this.#probedAtMs = clock.monotonicMs()
-    // A leadership transfer leaves all members without a leader for a moment, and Caddy would then exclude them all.
-    if (replica.unreadyCause === 'noLeader') clock.after(L.leaderWaitMs, () => this.#sendReadiness(response))
-    else this.#sendReadiness(response)
+  #checkUnlocked(): void {
+    if (this.#isLocked)
+      throw new ProtocolError('NO_QUORUM', 'this member serves no requests until authentication is enabled')
   }
 
-  #sendReadiness(response: ServerResponse): void {
-    const isReady = !this.#draining && !this.#isLocked && this.#options.intake.replica.unreadyCause === null
-    response.writeHead(isReady ? 200 : 503, { 'Content-Length': 0 }).end()
+  /** Gateways need this to avoid a member without quorum. As on the client port, it needs no credential. */
+  #probe(respond: (isReady: boolean) => void): void {
+    const { clock, replica } = this.#options.intake
+    const report = () => respond(!this.#draining && !this.#isLocked && replica.unreadyCause === null)
+    this.#probedAtMs = clock.monotonicMs()
+    // A leadership transfer leaves all members without a leader for a moment, and Caddy would then exclude them all.
+    if (replica.unreadyCause === 'noLeader') clock.after(L.leaderWaitMs, report)
+    else report()
   }
 
   #handleCheck(request: IncomingMessage, response: ServerResponse): void {
     const { intake } = this.#options
     intake.telemetry.received(1)
     try {
-      this.#authenticate(request, response)
-      const rule = this.#ruleOf(request.url ?? '')
-      if (request.method !== 'GET')
+      this.#authenticate(request.socket, headerValue(request.rawHeaders, SECRET_HEADER), () => {
+        response.shouldKeepAlive = false
+      })
+      const rule = this.#ruleOf(withoutUserPath(request.url ?? ''))
+      if (rule.form === 'check' && request.method !== 'GET')
         throw new ProtocolError('METHOD_NOT_ALLOWED', `${request.method} is not allowed here; use GET`)
-      if (this.#isLocked)
-        throw new ProtocolError('NO_QUORUM', 'this member serves no requests until authentication is enabled')
+      this.#checkUnlocked()
       const connection = this.#connections.get(request.socket) ?? this.#register(request.socket)
       const key = this.#keyOf(rule, request, connection)
-      const keys = key === null ? [null] : keysToTry(rule, key, request.rawHeaders)
+      const keys = key === null ? [null] : keysToTry(rule, key, request)
       const { requestIdHeader } = rule
       const idempotencyKey =
         requestIdHeader === null ? undefined : idempotencyKeyOf(requestIdHeader, request.rawHeaders)
-      if (keys.length > 0) connection.check(rule, keys, response, idempotencyKey)
+      if (keys.length > 0) new Check(connection, rule, keys, response, idempotencyKey).start()
       else {
         intake.requestLog.count(OP.take, OK, [], 0, false)
-        response.writeHead(204).end()
+        sendAdmitted(response, rule, null)
       }
-      if (!response.writableEnded) this.#countCheck(request, response)
+      if (!response.writableEnded) this.#countCheck(connection, request, response)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      intake.requestLog.count(OP.take, ERRORS[error.code].wire, [], 0, false)
+      this.#failures.count(error.code)
       this.#outcomes.fail(response, error.code, error.message)
     }
   }
 
-  /** Throws ProtocolError UNAUTHENTICATED. */
-  #authenticate({ socket, rawHeaders }: IncomingMessage, response: ServerResponse): void {
+  /** Calls `disconnect` if the connection must end after this request. Throws ProtocolError UNAUTHENTICATED. */
+  #authenticate(socket: Socket, secret: string, disconnect: () => void): void {
     const { intake, secrets, port } = this.#options
     const peer = port?.peerOf(socket) ?? null
-    if (peer !== null && intake.clock.wallMs() >= peer.reconnectMs) response.shouldKeepAlive = false
-    const hasSecret = secrets === null || matchesSecret(secrets, headerValue(rawHeaders, SECRET_HEADER))
+    if (peer !== null && intake.clock.wallMs() >= peer.reconnectMs) disconnect()
+    const hasSecret = secrets === null || matchesSecret(secrets, secret)
     if (hasSecret && !peer?.error) return
-    response.shouldKeepAlive = false
+    disconnect()
     intake.telemetry.connectionRejected('credential')
     const detail = peer?.error
       ? `the gateway needs a client certificate: ${peer.error}`
@@ -204,7 +238,7 @@ export class Gateway {
     return rule
   }
 
-  #keyOf({ source }: Rule, { socket, rawHeaders }: IncomingMessage, connection: GatewayConnection): string | null {
+  #keyOf({ source }: Rule, { socket, rawHeaders }: IncomingMessage, connection: Connection): string | null {
     if (source === null) return null
     // Falling back to the sender's address would silently put all users in one bucket.
     if (source.kind === 'address' && !connection.isTrustedProxy)
@@ -215,17 +249,17 @@ export class Gateway {
     return requestKey(source, rawHeaders, this.#options.proxies)
   }
 
-  #register(socket: Socket): GatewayConnection {
+  #register(socket: Socket): Connection {
     const { intake, proxies } = this.#options
-    const isTrusted = proxies.includes(socket.remoteAddress ?? '')
-    const connection = new GatewayConnection(intake, this.#auth, this.#outcomes, isTrusted)
+    const isTrustedProxy = proxies.includes(socket.remoteAddress ?? '')
+    const takes = new TakesInFlight<Check>(intake, this.#auth)
     const account = new MemoryAccount(intake.memory)
+    const connection = { intake, outcomes: this.#outcomes, takes, account, isTrustedProxy }
     this.#connections.set(socket, connection)
-    this.#accounts.set(socket, account)
     socket.once('close', () => {
       this.#connections.delete(socket)
       account.close()
-      connection.close()
+      takes.close()
     })
     return connection
   }

@@ -14,6 +14,8 @@ export const GATEWAY_LIMITS = {
   /** A shorter request ID is unlikely to be unique. nginx sends 32 characters, and Caddy 36. */
   requestIdLengthMin: 16,
   requestIdLengthMax: 128,
+  /** The default length of the IPv6 prefix that identifies a user. */
+  v6Bits: 64,
   secretLengthMin: 32,
   secretsMax: 2,
 
@@ -41,4 +43,19 @@ export const GATEWAY_LIMITS = {
   probedWithinMs: 10_000,
   /** At shutdown, how long to wait for checks in flight. */
   drainMs: 500,
+
+  // Envoy's rate limit service.
+  /** Twice the headers that Envoy accepts by default. */
+  messageBytesMax: 131_072,
+  /** On one connection. Envoy opens another when it needs more. */
+  streamsMax: 256,
+  /** HTTP/2's flow-control window for a connection. With the default, one large message would delay the others. */
+  windowBytes: 1_048_576,
+  /** The share of Envoy's timeout that a decision may take. The rest is for the network. */
+  deadlineShare: 0.8,
+  /** How long a `charge: after` is retried, how often, and how many of them. */
+  chargeRetryMs: 30_000,
+  chargeBackoffMs: 200,
+  chargesRetriedMax: 4_096,
+  unknownPlansLoggedMax: 100,
 } as const

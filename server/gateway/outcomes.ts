@@ -1,39 +1,39 @@
-/** Turns the result of a check into its response: decides when to fail open, and logs what an operator must see. */
+/** Turns the result of a check into its response, and decides when to fail open. */
 import type { ServerResponse } from 'node:http'
-import { ERRORS, type ErrorCode, errorOfWire, FAILURE, retryAfter, type Taken } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, retryAfter, type Taken } from '@leasehold/protocol'
 import type { Admission, Denial, Intake } from '../intake/index.js'
-import { sendAdmitted, sendDenied, sendNoRoom, sendProblem, sendRejection } from './responses.js'
+import type { FailureLog } from './failure-log.js'
+import { GATEWAY_LIMITS as L } from './limits.js'
+import { denialHeaders, sendAdmitted, sendProblem, sendRejection } from './responses.js'
 import type { Rule } from './rule.js'
+
+/** The headers with which a failure rejects the user's request, or null for a configuration error. */
+export function failureHeaders(code: ErrorCode, intake: Intake): Record<string, string> | null {
+  // No wait makes such a request admissible.
+  if (code === 'QUOTA_EXCEEDED') return {}
+  if (code !== 'LIMIT_REACHED' && ERRORS[code].status !== 503) return null
+  const delayMs = code === 'LIMIT_REACHED' ? L.noRoomRetryMs : intake.retryAfterMs()
+  return { 'Retry-After': retryAfter(delayMs), 'Leasehold-Error': code }
+}
 
 export class Outcomes {
   readonly #intake: Intake
+  readonly #failures: FailureLog
   /** Sent together after this iteration's I/O: a system call between two decisions would evict their code and data. */
-  readonly #admitted: [response: ServerResponse, quota: string, taken: Taken][] = []
-  #admittedUnavailable = 0
+  readonly #admitted: [response: ServerResponse, rule: Rule, taken: Taken][] = []
 
-  constructor(intake: Intake) {
+  constructor(intake: Intake, failures: FailureLog) {
     this.#intake = intake
+    this.#failures = failures
   }
 
   decided(response: ServerResponse, rule: Rule, { outcome, reply }: Admission | Denial): void {
-    if (outcome === 'denied') sendDenied(response, rule.quota, reply)
-    else if (reply.how === 'unavailable') this.undecided(response, rule)
-    else if (this.#admitted.push([response, rule.quota, reply]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
-  }
-
-  /** Responds to a check whose take failed with this error. */
-  failed(response: ServerResponse, rule: Rule, wire: number, fields: readonly unknown[]): void {
-    const code = errorOfWire(wire)
-    const { detail, cost: costAboveLimit } = FAILURE.decode(fields)
-    if (code === 'NO_QUORUM' || code === 'OUTCOME_UNKNOWN') this.undecided(response, rule)
-    // The key's plan can never admit this cost, so there is no Retry-After.
-    else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
-    // Overload never fails open, or a flood could lift the limit.
-    else this.fail(response, code, detail)
+    if (outcome === 'denied') sendRejection(response, 'QUOTA_EXCEEDED', denialHeaders(rule.quota, reply))
+    else if (this.#admitted.push([response, rule, reply]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
   }
 
   readonly #sendAdmitted = (): void => {
-    for (const [response, quota, taken] of this.#admitted.splice(0)) sendAdmitted(response, quota, taken)
+    for (const [response, rule, taken] of this.#admitted.splice(0)) sendAdmitted(response, rule, taken)
   }
 
   /** Only a quota that exists fails open, so a typo cannot disable a limit. */
@@ -44,24 +44,21 @@ export class Outcomes {
 
   /** Responds when the cluster cannot decide, and returns true if that admits the request. */
   undecided(response: ServerResponse, rule: Rule): boolean {
-    const { telemetry, requestLog } = this.#intake
-    const { quota } = rule
     if (!this.failsOpen(rule)) {
-      this.fail(response, 'NO_QUORUM', `cannot check ${quota} in time`)
+      this.fail(response, 'NO_QUORUM', `cannot check ${rule.quota} in time`)
       return false
     }
-    telemetry.gauge('gateway_admitted_unavailable', ++this.#admittedUnavailable)
-    if (requestLog.shouldLog('failed', 0, 'gateway')) telemetry.log('warn', 'gateway check failed open', { quota })
-    response.writeHead(204).end()
+    this.#failures.failedOpen(rule.quota)
+    sendAdmitted(response, rule, null)
     return true
   }
 
-  fail(response: ServerResponse, code: ErrorCode, detail: string): void {
-    const { telemetry, requestLog } = this.#intake
-    if (requestLog.shouldLog('failed', 0, 'gateway'))
-      telemetry.log('warn', 'gateway check failed', { code, detail, address: response.req.socket.remoteAddress })
-    if (code === 'LIMIT_REACHED') sendNoRoom(response)
-    else if (ERRORS[code].status !== 503) sendProblem(response, code, detail)
-    else sendRejection(response, code, { 'Retry-After': retryAfter(this.#intake.retryAfterMs()) })
+  fail(response: ServerResponse, code: ErrorCode, detail: string, rule?: Rule): void {
+    this.#failures.failed(code, detail, response.req.socket.remoteAddress)
+    const headers = failureHeaders(code, this.#intake)
+    // Users can cause these. After a 503, Envoy may fail open, and so may nginx if the last member that it tries is down.
+    const isDenial = code === 'LIMIT_REACHED' || (code === 'OVERLOADED' && rule?.form === 'authz')
+    if (headers === null) sendProblem(response, code, detail)
+    else sendRejection(response, isDenial ? 'QUOTA_EXCEEDED' : code, headers)
   }
 }

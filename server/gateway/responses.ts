@@ -13,38 +13,28 @@ import {
   type Taken,
 } from '@leasehold/protocol'
 import { corsHeaders } from './cors.js'
-import { GATEWAY_LIMITS as L } from './limits.js'
+import type { Rule } from './rule.js'
 
-export function sendAdmitted(response: ServerResponse, quota: string, taken: Taken): void {
-  if (taken.shadow) {
-    response.writeHead(204).end()
-    return
+/** `taken` is null if nothing was decided. */
+export function sendAdmitted(response: ServerResponse, { form, quota }: Rule, taken: Taken | null): void {
+  const headers = form === 'authz' ? ['Content-Length', '0'] : []
+  if (taken !== null && !taken.shadow) {
+    const { rateLimit, policy } = rateLimitHeaderValues(quota, taken)
+    headers.push('RateLimit', rateLimit, 'RateLimit-Policy', policy)
   }
-  const { rateLimit, policy } = rateLimitHeaderValues(quota, taken)
-  response.writeHead(204, ['RateLimit', rateLimit, 'RateLimit-Policy', policy]).end()
+  response.writeHead(form === 'authz' ? 200 : 204, headers).end()
 }
 
-export function sendDenied(response: ServerResponse, quota: string, exceeded: Exceeded): void {
+export function denialHeaders(quota: string, exceeded: Exceeded): Record<string, string> {
   const { reason } = exceeded
   const nextMs = retryDelayMs(exceeded)
   const { rateLimit, policy } = rateLimitHeaderValues(quota, { ...exceeded, nextMs })
-  sendRejection(response, 'QUOTA_EXCEEDED', {
+  return {
     'Retry-After': retryAfter(nextMs),
     RateLimit: rateLimit,
     'RateLimit-Policy': policy,
     ...(reason !== undefined && { 'Leasehold-Reason': reason }),
-  })
-}
-
-/**
- * The cluster has no room for the key's usage. After a 503, nginx would try the other members, and fail open if the last
- * one is down.
- */
-export function sendNoRoom(response: ServerResponse): void {
-  sendRejection(response, 'QUOTA_EXCEEDED', {
-    'Retry-After': retryAfter(L.noRoomRetryMs),
-    'Leasehold-Error': 'LIMIT_REACHED',
-  })
+  }
 }
 
 /** Sends an error that the gateway's operator must fix, as a problem document. */

@@ -20,6 +20,8 @@ export type KeySource =
   | { readonly kind: 'address'; readonly v6: number }
 
 export interface Rule {
+  /** `authz` is the form for Envoy's ext_authz, which keeps the user's method and admits only on 200. */
+  readonly form: 'check' | 'authz'
   readonly quota: string
   readonly cost: number
   readonly plan: string | undefined
@@ -34,7 +36,9 @@ export interface Rule {
   readonly requestIdHeader: string | null
 }
 
-const PATH = '/v1/check/'
+const PATHS = { check: '/v1/check/', authz: '/v1/authz/' } as const
+/** Ends the rule of the `authz` form. In the query, no proxy can resolve the user's `..` against the route. */
+const USER_PATH = /[?&]path=/
 const SOURCES = ['header', 'trustedHeader', 'by'] as const
 const PARAMETERS: readonly string[] = [
   ...SOURCES,
@@ -57,9 +61,26 @@ const OTHER_HEADERS = [
 ]
 const HEADER_NAME = /^[\w-]+$/
 
-/** `timeoutScale` is the replica's. Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
+/** Removes the user's path, which Envoy appends to the `authz` form. Throws ProtocolError INVALID_ARGUMENT. */
+export function withoutUserPath(url: string): string {
+  if (!url.startsWith(PATHS.authz)) return url
+  const end = url.search(USER_PATH)
+  if (end >= 0) return url.slice(0, end)
+  throw invalidArgument(`end Envoy's path_prefix with "path=", as in ${PATHS.authz}api?header=x-api-key&path=`)
+}
+
+/** The default time for a decision, unless the rule fails closed. `timeoutScale` is the replica's. */
+export const defaultTimeoutMs = (timeoutScale: number): number =>
+  Math.min(Math.round(timeoutScale * L.timeoutMs), L.timeoutMsFailingClosed)
+
+/** `url` must not have the user's path. Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
 export function parseRule(url: string, timeoutScale = 1): Rule {
-  if (!url.startsWith(PATH)) throw new ProtocolError('ROUTE_NOT_FOUND', `this port serves only GET ${PATH}{quota}`)
+  const form = url.startsWith(PATHS.authz) ? 'authz' : 'check'
+  if (!url.startsWith(PATHS[form]))
+    throw new ProtocolError(
+      'ROUTE_NOT_FOUND',
+      `this port serves only GET ${PATHS.check}{quota}, ${PATHS.authz}{quota} and, over HTTP/2, Envoy's rate limit service`,
+    )
   if (url.length > L.urlBytesMax) throw new ProtocolError('TOO_LARGE', `the URL is over ${L.urlBytesMax} bytes long`)
   const queryAt = url.includes('?') ? url.indexOf('?') : url.length
   const query = new URLSearchParams(url.slice(queryAt))
@@ -70,12 +91,16 @@ export function parseRule(url: string, timeoutScale = 1): Rule {
       throw invalidArgument(`${name} is repeated: do not forward the user's query string`)
   }
   const tokens = integer(query, 'cost', 1, LIMITS.quotaTokensMax)
-  const { quota, cost, plan } = takeItem(decode(url.slice(PATH.length, queryAt)), tokens, null, query.get('plan'))
+  const { quota, cost, plan } = takeItem(
+    decode(url.slice(PATHS[form].length, queryAt)),
+    tokens,
+    null,
+    query.get('plan'),
+  )
   const whenUnavailable = query.get('whenUnavailable')
   if (whenUnavailable !== null && whenUnavailable !== 'allow' && whenUnavailable !== 'deny')
     throw invalidArgument(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
-  const scaledMs = Math.min(Math.round(timeoutScale * L.timeoutMs), L.timeoutMsFailingClosed)
-  const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : scaledMs
+  const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : defaultTimeoutMs(timeoutScale)
   const timeoutMs = integer(query, 'timeoutMs', defaultMs, L.timeoutMsMax)
   const source = parseSource(query)
   const preflights = query.get('preflights')
@@ -84,7 +109,7 @@ export function parseRule(url: string, timeoutScale = 1): Rule {
   if (preflights !== null && source === null) throw invalidArgument(`preflights needs one of ${SOURCES.join(', ')}`)
   const separatesPreflights = preflights !== null
   const requestIdHeader = parseRequestIdHeader(query.get('requestIdHeader'), source)
-  return { quota, cost, plan, source, timeoutMs, whenUnavailable, separatesPreflights, requestIdHeader }
+  return { form, quota, cost, plan, source, timeoutMs, whenUnavailable, separatesPreflights, requestIdHeader }
 }
 
 function parseRequestIdHeader(value: string | null, source: KeySource | null): string | null {
@@ -105,7 +130,7 @@ function parseSource(query: URLSearchParams): KeySource | null {
   const value = query.get(kind)!
   if (kind === 'by') {
     if (value !== 'address') throw invalidArgument(`by must be address, not ${describe(value)}`)
-    return { kind: 'address', v6: integer(query, 'v6', 64, 128) }
+    return { kind: 'address', v6: integer(query, 'v6', L.v6Bits, 128) }
   }
   const name = value.toLowerCase()
   if (!HEADER_NAME.test(name) || name === SECRET_HEADER)

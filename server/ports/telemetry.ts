@@ -37,6 +37,7 @@ export type GaugeName =
   | 'quota_admitted_shadow'
   | 'quota_admitted_unavailable'
   | 'gateway_admitted_unavailable'
+  | 'gateway_charges_failed'
   | 'quota_key_buckets'
   | 'quota_keys_evicted'
   | 'pool_watches'

@@ -2,8 +2,8 @@
  * Creates the HTTPS servers for the client port. They pick up renewed certificates, record each connection's client
  * certificate, and limit the duration and number of TLS handshakes.
  */
-import type { RequestListener, ServerOptions } from 'node:http'
-import { createServer, type Server } from 'node:https'
+import type { RequestListener } from 'node:http'
+import { createServer, type Server, type ServerOptions } from 'node:https'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import { ERRORS } from '@leasehold/protocol'

@@ -2,10 +2,12 @@
 import type { ServerResponse } from 'node:http'
 import { OP, USAGE_RECORD_FORMAT } from '@leasehold/protocol'
 import { AuthContext } from '@leasehold/server/intake'
-import { GatewayConnection } from '#server/gateway/connection.js'
+import { Check } from '#server/gateway/check.js'
+import { FailureLog } from '#server/gateway/failure-log.js'
 import { Outcomes } from '#server/gateway/outcomes.js'
 import { idempotencyKeyOf } from '#server/gateway/request-id.js'
 import { parseRule } from '#server/gateway/rule.js'
+import { TakesInFlight } from '#server/gateway/takes-in-flight.js'
 import t from '#tap'
 import { Allowances, Caller } from '../quota/allowances/fixture.js'
 import { startCluster } from '../replica/support/cluster.js'
@@ -26,7 +28,7 @@ interface Request {
 /** One check, on a connection of its own. */
 class Attempt {
   status: number | null = null
-  readonly #connection: GatewayConnection
+  readonly #takes: TakesInFlight<Check>
 
   constructor({ services: { intake } }: MemoryMember, { query = CLOSED, keys = ['k'], id = ID }: Request = {}) {
     const end = () => {}
@@ -35,13 +37,14 @@ class Attempt {
       return { end }
     }
     const response = { writeHead, req: { rawHeaders: [], socket: {} } } as unknown as ServerResponse
-    this.#connection = new GatewayConnection(intake, new AuthContext(intake.replica, 'p'), new Outcomes(intake), true)
+    this.#takes = new TakesInFlight(intake, new AuthContext(intake.replica, 'p'))
+    const connection = { intake, takes: this.#takes, outcomes: new Outcomes(intake, new FailureLog(intake)) }
     const rule = parseRule(`/v1/check/q?trustedHeader=k&${query}`)
-    this.#connection.check(rule, keys, response, idempotencyKeyOf('id', ['id', id]))
+    new Check(connection, rule, keys, response, idempotencyKeyOf('id', ['id', id])).start()
   }
 
   hangUp(): void {
-    this.#connection.close()
+    this.#takes.close()
   }
 }
 

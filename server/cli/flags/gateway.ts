@@ -12,7 +12,7 @@ export const gatewayFlags = {
     type: 'string',
     format: 'address',
     env: 'LEASEHOLD_GATEWAY_LISTEN',
-    help: 'address on which to serve rate-limit checks to gateways such as nginx',
+    help: 'address on which to serve rate-limit checks to gateways such as nginx and Envoy',
   },
   'gateway-principal': {
     type: 'string',

@@ -102,6 +102,8 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   applied_index: 'Index of the last log entry applied on this member; compare members to detect lag',
   quota_admitted_shadow: 'Requests that shadow quotas admitted but would have denied, since process start',
   quota_admitted_unavailable: 'Requests admitted without tokens because of whenUnavailable: allow, since process start',
+  gateway_charges_failed:
+    'Costs that Envoy reported after a response and that may not be recorded, since process start',
   gateway_admitted_unavailable: 'Gateway checks that failed open, since process start',
   quota_key_buckets: 'Token buckets of per-key quotas in memory; read this on the leader',
   quota_keys_evicted: 'Per-key buckets evicted before they had refilled (see --quota-keys), since process start',

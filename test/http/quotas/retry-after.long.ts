@@ -2,11 +2,10 @@
  * For generated limits and takes, no RateLimit item contradicts Retry-After: over HTTP, at the gateway port, and in
  * middleware, alone and behind another limit. The Python middleware passes on the headers of HTTP.
  */
-import type { ServerResponse } from 'node:http'
 import type { Client, QuotaSpecInput } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { SeededRandom } from '@leasehold/client/testing'
-import { sendDenied } from '#server/gateway/responses.js'
+import { denialHeaders } from '#server/gateway/responses.js'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { httpOf } from '../../support/member.js'
@@ -60,13 +59,8 @@ const SURFACES: Record<string, (name: string, key: string | null, cost: number) 
   async gateway(name, key, cost) {
     const admission = await client.admit(name, key, cost)
     if (admission.admitted) return null
-    let sent: Headers = {}
-    const writeHead = (_: number, headers: Headers) => {
-      sent = { ratelimit: headers.RateLimit, 'retry-after': headers['Retry-After'] }
-      return { end() {} }
-    }
-    sendDenied({ req: { rawHeaders: [] }, writeHead } as unknown as ServerResponse, name, { detail: '', ...admission })
-    return sent
+    const headers = denialHeaders(name, { detail: '', ...admission })
+    return { ratelimit: headers.RateLimit, 'retry-after': headers['Retry-After'] }
   },
   middleware: (name, key, cost) => through(name, key, cost, () => new Response()),
   'stacked middleware': (name, key, cost) =>

@@ -1,0 +1,143 @@
+/**
+ * One ShouldRateLimit call. It records its charges, runs its checks, and then takes all other costs in one atomic take.
+ * The take comes last, so a denied call costs nothing but what was already incurred.
+ */
+import type { ServerHttp2Stream } from 'node:http2'
+import { type ErrorCode, ProtocolError, TAKE, type Taken } from '@leasehold/protocol'
+import type { Admission, Denial, Intake } from '../../intake/index.js'
+import type { FailureLog } from '../failure-log.js'
+import { GATEWAY_LIMITS as L } from '../limits.js'
+import { failureHeaders } from '../outcomes.js'
+import { defaultTimeoutMs } from '../rule.js'
+import type { Caller, TakesInFlight } from '../takes-in-flight.js'
+import type { Charges } from './charges.js'
+import { type DescriptorRule, UserError } from './descriptors.js'
+import { isOpen, sendError, sendMessage } from './grpc-call.js'
+import { encodeResponse, type Response } from './messages.js'
+import { admission, denial, rejection } from './responses.js'
+
+export interface CallConnection {
+  readonly intake: Intake
+  readonly failures: FailureLog
+  readonly charges: Charges
+  readonly takes: TakesInFlight<Call>
+  readonly address: string | undefined
+}
+
+export class Call implements Caller {
+  readonly staysCounted = false
+  readonly #connection: CallConnection
+  readonly #stream: ServerHttp2Stream
+  readonly #balances = new Map<DescriptorRule, Taken>()
+  #rules: readonly DescriptorRule[] = []
+  /** The rules of each take that is still undecided, beginning with the one in flight. */
+  #steps: (readonly DescriptorRule[])[] = []
+  #timeoutMs = 0
+  #dueMs = 0
+  #takeId = 0
+
+  constructor(connection: CallConnection, stream: ServerHttp2Stream) {
+    this.#connection = connection
+    this.#stream = stream
+  }
+
+  /** `callerMs` is Envoy's timeout. The response must precede it, or Envoy's failure mode would replace the quota's. */
+  start(rules: readonly DescriptorRule[], callerMs: number | null): void {
+    const { clock, replica } = this.#connection.intake
+    const [charges, checks, takes] = [only(rules, 'charge'), only(rules, 'check'), only(rules, 'take')]
+    this.#rules = rules
+    this.#steps = checks.map((rule) => [rule])
+    if (takes.length > 0) this.#steps.push(takes)
+    const allowedMs = callerMs ? Math.ceil(L.deadlineShare * callerMs) : L.timeoutMsFailingClosed
+    this.#timeoutMs = Math.min(allowedMs, this.#failsOpen ? defaultTimeoutMs(replica.timeoutScale) : L.timeoutMsMax)
+    this.#dueMs = clock.monotonicMs() + this.#timeoutMs
+    if (charges.length > 0) this.#charge(charges)
+    else this.#submit(this.#timeoutMs)
+  }
+
+  /** The stream has closed. */
+  cancel(): void {
+    this.#connection.takes.cancel(this.#takeId)
+  }
+
+  decided(decision: Admission | Denial): void {
+    const step = this.#steps.shift()!
+    if (decision.outcome === 'denied') {
+      this.#send(denial(this.#rules, step.find(({ item }) => item === decision.item) ?? step[0]!, decision.reply))
+      return
+    }
+    for (const [at, taken] of (decision.balances ?? [decision.reply]).entries()) this.#balances.set(step[at]!, taken)
+    this.#proceed()
+  }
+
+  undecided(): boolean {
+    const quotas = this.#rules.map(({ item }) => item.quota).join(', ')
+    if (!this.#failsOpen) {
+      this.failed('NO_QUORUM', `cannot check ${quotas} within ${this.#timeoutMs} ms`)
+      return false
+    }
+    this.#connection.failures.failedOpen(quotas)
+    this.#send(admission(this.#rules, this.#balances))
+    return true
+  }
+
+  failed(code: ErrorCode, detail: string): void {
+    this.#reject(code, detail, failureHeaders(code, this.#connection.intake))
+  }
+
+  /** Ends a call that cannot start. It rethrows anything but a ProtocolError. */
+  refuse(error: unknown): void {
+    if (!(error instanceof ProtocolError)) throw error
+    const { code, message } = error
+    this.#connection.intake.telemetry.received(1)
+    this.#connection.failures.count(code)
+    if (error instanceof UserError) this.#reject(code, message, { 'Leasehold-Error': code })
+    else this.failed(code, message)
+  }
+
+  get #failsOpen(): boolean {
+    return this.#connection.intake.quotas.failsOpen(this.#rules.map(({ item }) => item))
+  }
+
+  #charge(rules: readonly DescriptorRule[]): void {
+    const { intake, charges } = this.#connection
+    const cancelTimer = intake.clock.after(this.#timeoutMs, () => isOpen(this.#stream) && this.undecided())
+    let left = rules.length
+    const done = (error: ProtocolError | null): void => {
+      if (--left === 0) cancelTimer()
+      if (!isOpen(this.#stream)) return
+      if (error !== null) this.failed(error.code, error.message)
+      else if (left === 0) this.#proceed()
+    }
+    for (const { item } of rules) charges.add(item, done)
+  }
+
+  #proceed(): void {
+    const { clock } = this.#connection.intake
+    if (this.#steps.length === 0) this.#send(admission(this.#rules, this.#balances))
+    else clock.soon(() => this.#submit(Math.max(1, this.#dueMs - clock.monotonicMs())))
+  }
+
+  #submit(timeoutMs: number): void {
+    const { intake, takes } = this.#connection
+    if (!isOpen(this.#stream) || takes.isClosed) return
+    const step = this.#steps[0]!
+    const mode = step[0]!.action === 'check' ? TAKE.check : TAKE.all
+    intake.telemetry.received(1)
+    this.#takeId = takes.submit({ mode, items: step.map(({ item }) => item), withBalances: true }, timeoutMs, this)
+  }
+
+  /** `headers` is null for a configuration error. */
+  #reject(code: ErrorCode, detail: string, headers: Record<string, string> | null): void {
+    this.#connection.failures.failed(code, detail, this.#connection.address)
+    if (headers === null) sendError(this.#stream, code, detail)
+    else this.#send(rejection(this.#rules.length, headers))
+  }
+
+  #send(response: Response): void {
+    sendMessage(this.#stream, encodeResponse(response))
+  }
+}
+
+const only = (rules: readonly DescriptorRule[], action: DescriptorRule['action']): readonly DescriptorRule[] =>
+  rules.filter((rule) => rule.action === action)

@@ -1,0 +1,84 @@
+/** Reads each descriptor of a call as a rule: its quota, plan, key and cost. Pure. */
+import { createHash } from 'node:crypto'
+import { isIP } from 'node:net'
+import {
+  describe,
+  invalidArgument,
+  joinKeyParts,
+  keyOfAddress,
+  keyOfText,
+  LIMITS,
+  NO_KEY,
+  ProtocolError,
+  planOf,
+  type QuotaSpec,
+  type TakeItem,
+  takeItem,
+} from '@leasehold/protocol'
+import { GATEWAY_LIMITS as L } from '../limits.js'
+import { digestKey } from '../request-key.js'
+import type { Descriptor, Request } from './messages.js'
+
+export interface DescriptorRule {
+  /** A `check` takes nothing, and a `charge` is recorded even beyond the limit. */
+  readonly action: 'take' | 'check' | 'charge'
+  readonly item: TakeItem
+  /** A plan that the quota does not have. As in the middleware, the quota's own limit then applies. */
+  readonly unknownPlan: string | null
+}
+
+/** An invalid call that an end user may have caused. It must be denied, because Envoy admits on errors by default. */
+export class UserError extends ProtocolError {}
+
+type SpecOf = (quota: string) => QuotaSpec | undefined
+
+/** Entries whose values often contain commas, and are not lists. */
+const FREE_TEXT = /^(?:path|user[-_]agent)$/i
+
+/** Throws ProtocolError. */
+export function rulesOf(request: Request, specOf: SpecOf): readonly DescriptorRule[] {
+  const { length } = request.descriptors
+  if (length === 0) throw invalidArgument('the call has no descriptors')
+  // Envoy omits a descriptor whose header is missing, so a user has some control over their number.
+  if (length > LIMITS.takeItemsMax)
+    throw new UserError('TOO_LARGE', `the call has ${length} descriptors, and the maximum is ${LIMITS.takeItemsMax}`)
+  return request.descriptors.map((descriptor) => ruleOf(request, descriptor, specOf))
+}
+
+function ruleOf(request: Request, { entries, override, hits, isNegative }: Descriptor, specOf: SpecOf): DescriptorRule {
+  if (override !== null) throw invalidArgument('a descriptor cannot override its limit: use a plan entry instead')
+  if (isNegative)
+    throw invalidArgument('is_negative_hits is not supported: charge the actual cost with "charge: after"')
+  const settings: { quota?: string; plan?: string; charge?: string } = {}
+  const parts: (string | null)[] = []
+  for (const { name, value } of entries) {
+    if (name !== 'quota' && name !== 'plan' && name !== 'charge') parts.push(keyPartOf(name, value))
+    else if (settings[name] === undefined) settings[name] = value.toString()
+    else throw invalidArgument(`a descriptor has two ${name} entries: remove one`)
+  }
+  const { quota = request.domain, plan = '', charge } = settings
+  if (charge !== undefined && charge !== 'after') throw invalidArgument(`charge must be after, not ${describe(charge)}`)
+  const cost = hits === null ? request.hits || 1 : Number(hits.value.toString())
+  if (cost > LIMITS.quotaTokensMax)
+    throw new UserError('INVALID_ARGUMENT', `hits_addend is ${cost}, and the maximum is ${LIMITS.quotaTokensMax}`)
+  const spec = specOf(quota)
+  if (charge !== undefined && spec?.perKey === false)
+    throw invalidArgument(`"charge: after" needs a per-key quota, and ${quota} is shared`)
+  const hasKey = parts.length > 0 || charge !== undefined || spec?.perKey === true
+  const key = hasKey ? (keyOfText(joinKeyParts(parts), createHash) ?? NO_KEY) : null
+  const hasPlan = spec !== undefined && planOf(spec, plan) !== undefined
+  return {
+    action: cost === 0 ? 'check' : charge === undefined ? 'take' : 'charge',
+    item: takeItem(quota, Math.max(1, cost), key, hasPlan ? plan : null),
+    unknownPlan: hasPlan || plan === '' || spec === undefined ? null : plan,
+  }
+}
+
+function keyPartOf(name: string, value: Buffer): string | null {
+  const text = value.toString(name === 'key' ? 'utf8' : 'latin1')
+  // Envoy may have joined a repeated header. The backend might use either value, so neither may be charged.
+  if (text.includes(',') && !FREE_TEXT.test(name))
+    throw new UserError('INVALID_ARGUMENT', `the entry ${describe(name)} must have one value, without commas`)
+  if (name === 'remote_address') return keyOfAddress(text, L.v6Bits, isIP)
+  return name === 'key' ? text : digestKey(name.toLowerCase(), text)
+}
