@@ -6,11 +6,28 @@ import { HANG_MS, waitFor } from '../support/until.js'
 import { modulesMissing } from './programs.js'
 import { countOf, exitOf, Project, STEP, untilPrinted } from './recipes.js'
 
+/**
+ * kombu creates a message's file before it writes it, and a worker that reads it in between dies. So messages are
+ * written in another folder, and then renamed.
+ */
 const CONFIG = `
+import os, tempfile
+from kombu.transport.filesystem import Channel
+
+def put_atomically(channel, *args, put=Channel._put, **options):
+    with tempfile.TemporaryDirectory(dir=".") as folder:
+        channel.data_folder_out = folder
+        put(channel, *args, **options)
+        [name] = os.listdir(folder)
+        os.rename(f"{folder}/{name}", f"queue/{name}")
+
+Channel._put = put_atomically
 broker_url = "filesystem://"
-broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue", "polling_interval": 0.1}
+broker_transport_options = {"data_folder_in": "queue", "polling_interval": 0.1}
 worker_enable_remote_control = False
 `
+/** kombu would create the exchange's file with the same race. */
+const BROKER = { 'queue/.keep': '', 'control/celery.exchange': '[]' }
 const WORK = `${STEP}
 def export(account, token):
     step(f"export {account}")
@@ -31,7 +48,7 @@ const WORKER = ['-m', 'celery', '--app=tasks', 'worker', '--pool=prefork', '--co
 const skip = modulesMissing('celery')
 
 t.test('Celery', { skip }, async (t) => {
-  const project = await Project.create(t, { 'celeryconfig.py': CONFIG, 'work.py': WORK, 'queue/.keep': '' })
+  const project = await Project.create(t, { 'celeryconfig.py': CONFIG, 'work.py': WORK, ...BROKER })
   const client = createClient({ endpoints: [project.url], timeout: HANG_MS })
   t.teardown(() => client.close())
   const cli = async (...args: string[]) => t.match(await inProcess(args, { LEASEHOLD_URL: project.url }), { code: 0 })
