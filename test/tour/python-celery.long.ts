@@ -2,7 +2,7 @@
 import { createClient } from '@leasehold/client'
 import t from '#tap'
 import { inProcess } from '../support/process.js'
-import { HANG_MS, waitFor } from '../support/until.js'
+import { HANG_MS } from '../support/until.js'
 import { modulesMissing } from './programs.js'
 import { countOf, exitOf, Project, STEP, untilPrinted } from './recipes.js'
 
@@ -55,7 +55,8 @@ t.test('Celery', { skip }, async (t) => {
   const worker = project.python(WORKER)
   const sender = project.python(['-c', SENDER])
   const send = (call: string) => sender.child.stdin!.write(`${call}\n`)
-  const untilLogged = (pattern: RegExp) => waitFor(`the worker logs ${pattern}`, () => pattern.exec(worker.output()))
+  const untilLogged = (pattern: RegExp) =>
+    project.waitFor(`the worker logs ${pattern}`, () => pattern.exec(worker.output()))
   /** Sends the signal with which the pool enforces the limit. */
   const reachSoftLimit = async (step: string) =>
     process.kill(Number((await untilLogged(new RegExp(`${step} is held in (\\d+)`)))[1]), 'SIGUSR1')

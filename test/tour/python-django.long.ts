@@ -1,7 +1,6 @@
 /** Runs the frameworks guide's Django recipes on PostgreSQL, which drops their connections. */
 import t from '#tap'
 import { serverMissing, startPostgres } from '../client/sql/databases.js'
-import { waitFor } from '../support/until.js'
 import { modulesMissing } from './programs.js'
 import { exitOf, Project, STEP, untilPrinted } from './recipes.js'
 
@@ -51,7 +50,7 @@ t.test('Django', { skip }, async (t) => {
   const sessions = (role: string, column = 'pid') =>
     db.rows(`SELECT ${column} FROM pg_stat_activity WHERE application_name = $1`, [role])
   const untilConnected = (role: string, count: number, old: readonly unknown[] = []) =>
-    waitFor(`${role} has ${count} new connections`, async () => {
+    project.waitFor(`${role} has ${count} new connections`, async () => {
       const pids = (await sessions(role)).map(({ pid }) => pid)
       return pids.length === count && !pids.some((pid) => old.includes(pid)) && pids
     })
@@ -83,7 +82,7 @@ t.test('Django', { skip }, async (t) => {
   const shell = (code: string) => django('shell', 'shell', '-c', `from shop.billing import *\n${code}`)
   await db.run('BEGIN; LOCK gate')
   const billing = shell('bill("a")\nwith transaction.atomic(): bill("nested")')
-  await waitFor('the commit waits', async () => (await db.rows(database.lockWaits!)).length)
+  await project.waitFor('the commit waits', async () => (await db.rows(database.lockWaits!)).length)
   t.same(await project.holders('billing/a'), [billing.child.pid], 'the lock is held during the commit')
   await db.run('COMMIT')
   t.equal(await exitOf(billing), 1)

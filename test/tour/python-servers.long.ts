@@ -1,6 +1,5 @@
 /** Runs the frameworks guide's FastAPI and gunicorn recipes, and reloads, recycles and stops their workers. */
 import t, { type Test } from '#tap'
-import { waitFor } from '../support/until.js'
 import { modulesMissing, type Program } from './programs.js'
 import { countOf, exitOf, Project, STEP, untilPrinted } from './recipes.js'
 
@@ -31,12 +30,12 @@ def app(environ, start_response):
 `
 const UVICORN = ['-m', 'uvicorn', 'main:app', '--port=0', '--timeout-graceful-shutdown=5']
 
-const urlOf = (server: Program): Promise<string> =>
-  waitFor('it listens', () => /(?:running on|Listening at:) (http:\S+)/.exec(server.output())?.[1])
+const urlOf = (project: Project, server: Program): Promise<string> =>
+  project.waitFor('it listens', () => /(?:running on|Listening at:) (http:\S+)/.exec(server.output())?.[1])
 
 /** Waits until `count` workers, none of them in `old`, share all partitions. Returns their process ids. */
 function untilOwned(project: Project, count: number, old: readonly number[] = []): Promise<number[]> {
-  return waitFor(`${count} new workers own every partition`, async () => {
+  return project.waitFor(`${count} new workers own every partition`, async () => {
     const owners = await project.holders('orders')
     const workers = [...new Set(owners)]
     return owners.length === 4 && workers.length === count && !workers.some((pid) => old.includes(pid)) && workers
@@ -47,7 +46,10 @@ async function checkShutdown(t: Test, project: Project, server: Program): Promis
   project.write('hold')
   await untilPrinted(server, 'batch is held', 4)
   server.child.kill('SIGTERM')
-  await waitFor('the workers have left the group', async () => (await project.holders('orders/workers')).length === 0)
+  await project.waitFor(
+    'the workers have left the group',
+    async () => (await project.holders('orders/workers')).length === 0,
+  )
   t.equal((await project.holders('orders')).length, 4, 'running rounds keep their partitions')
   project.remove('hold')
   await exitOf(server)
@@ -64,7 +66,7 @@ t.test('FastAPI under uvicorn', { skip }, async (t) => {
   await untilOwned(project, 1)
   await untilPrinted(server, 'scheduled')
   t.match(server.output(), /will be retried[\s\S]*the first round fails/, 'a failed round is logged')
-  const response = await fetch(`${await urlOf(server)}/leader`)
+  const response = await fetch(`${await urlOf(project, server)}/leader`)
   t.match(await response.json(), { leader: new RegExp(`:${server.child.pid}$`) }, 'handlers share the client')
   await checkShutdown(t, project, server)
 
@@ -86,8 +88,8 @@ for (const flags of [
     const first = await untilOwned(project, 2)
     server.child.kill('SIGHUP')
     const second = await untilOwned(project, 2, first)
-    t.equal(await (await fetch(await urlOf(server))).text(), 'ok')
-    await waitFor('max_requests replaces one worker', async () =>
+    t.equal(await (await fetch(await urlOf(project, server))).text(), 'ok')
+    await project.waitFor('max_requests replaces one worker', async () =>
       (await untilOwned(project, 2)).some((pid) => !second.includes(pid)),
     )
     await checkShutdown(t, project, server)

@@ -29,12 +29,32 @@ def step(name):
 
 export const countOf = (program: Program, text: string): number => program.output().split(text).length - 1
 
-export const untilPrinted = (program: Program, text: string, times = 1): Promise<true> =>
-  waitFor(`"${text}" has been printed ${times}x`, () => countOf(program, text) >= times)
+/** The runner's summary has room for about this many lines. The job's log has the whole output. */
+const TAIL_LINES = 20
 
-export async function exitOf({ child }: Program): Promise<number | string | null> {
-  await waitFor('the program exits', () => child.exitCode !== null || child.signalCode !== null)
-  await waitFor('its output ends', () => child.stdout!.readableEnded && child.stderr!.readableEnded)
+/** Like `waitFor`, but a failure shows whether each program still runs, and the end of its output. */
+async function waitForPrograms<T>(programs: readonly Program[], condition: string, probe: () => T | Promise<T>) {
+  try {
+    return await waitFor(condition, probe)
+  } catch (error) {
+    const count = Math.floor(TAIL_LINES / programs.length)
+    const lines = programs.flatMap(({ child, output }) => {
+      const status = child.exitCode ?? child.signalCode
+      const state = status === null ? 'still runs' : `has exited with ${status}`
+      const command = child.spawnargs.join(' ').split('\n')[0]
+      return [`${command} ${state}:`, ...output().split('\n').filter(Boolean).slice(-count)]
+    })
+    throw Object.assign(error as Error, { output: lines.join('\n') })
+  }
+}
+
+export const untilPrinted = (program: Program, text: string, times = 1): Promise<true> =>
+  waitForPrograms([program], `"${text}" has been printed ${times}x`, () => countOf(program, text) >= times)
+
+export async function exitOf(program: Program): Promise<number | string | null> {
+  const { child } = program
+  await waitForPrograms([program], 'the program exits', () => child.exitCode !== null || child.signalCode !== null)
+  await waitForPrograms([program], 'its output ends', () => child.stdout!.readableEnded && child.stderr!.readableEnded)
   return child.exitCode ?? child.signalCode
 }
 
@@ -42,6 +62,7 @@ export class Project {
   readonly folder: string
   readonly cluster: ProcessCluster
   readonly #t: Test
+  readonly #programs: Program[] = []
 
   private constructor(t: Test) {
     this.#t = t
@@ -95,8 +116,13 @@ export class Project {
       if (child.exitCode === null && child.signalCode === null) kill()
       await waitFor('its workers have exited', () => !isOpen)
     })
-    return { child, output: () => output }
+    const program = { child, output: () => output }
+    this.#programs.push(program)
+    return program
   }
+
+  /** A failure shows the end of every program's output. */
+  readonly waitFor: typeof waitFor = (condition, probe) => waitForPrograms(this.#programs, condition, probe)
 
   /** The process id of each holder of the lease. */
   async holders(name: string): Promise<number[]> {
