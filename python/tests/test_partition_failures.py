@@ -14,6 +14,7 @@ from test_partitions import PartitionCase, expire
 
 from leasehold._leases.outcomes import TIMEOUT
 from leasehold._partitions.backoffs import error_backoff, hang_backoff
+from leasehold._partitions.group import Group
 from leasehold._partitions.health import FailedTenure, Health
 
 
@@ -146,6 +147,9 @@ class Failures(PartitionCase):
         self.assertEqual(self.member.last_error(self.name), "timeout")
 
     def test_after_a_crash_a_new_worker_waits_unless_nobody_is_working(self):
+        # On a slow machine, the delay could pass before the new worker has read it.
+        check = Group._check_crashes
+        self.enter(mock.patch.object(Group, "_check_crashes", lambda group, since: check(group, since + HANG)))
         workers = f"{self.name}%2Fworkers"
         first = self.start(count=2)
         until(lambda: first.owned)

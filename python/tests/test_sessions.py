@@ -264,11 +264,10 @@ class CutTest(SessionCase):
         self.assertEqual(quota.try_take().remaining, 7)
 
     def test_a_member_that_stays_silent_is_left(self):
-        self.let_attempts_time_out()
         relay = Relay(self, self.member)
         client = self.warm(self.connect([relay.url, self.member.url], timeout=HANG))
-        client._transport.state.connections.endpoints = list(client._transport.endpoints)
-        cut = self.warm(client) and relay.cut("withhold")
+        self.let_attempts_time_out()  # Any earlier, a slow response would make it leave before the cut.
+        cut = relay.cut("withhold")
         self.assertTrue(client.quota(self.name).try_take(7, key="k"))
         self.assertEqual((cut.in_session, self.used("k")), (True, 7))
 

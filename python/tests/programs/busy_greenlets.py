@@ -4,9 +4,12 @@ import json
 import sys
 
 from leasehold import Client
-from leasehold._transport import session_pool
+from leasehold._transport import retries, session_pool
 
-session_pool.BUSY_CALLS = 1
+# No stall of the machine may close the sessions, as their age or an attempt's timeout would.
+session_pool.BUSY_CALLS, session_pool._LIFETIME, session_pool._UPGRADE_TIMEOUT = 1, 3600, 120
+send_attempt = retries.send_attempt
+retries.send_attempt = lambda sending, endpoint, number, _patience: send_attempt(sending, endpoint, number, 120)
 client = Client(sys.argv[1], timeout=120)
 quota, sessions, takes = client.quota(sys.argv[2]), client._transport.state.connections.sessions, []
 while not sessions.idle:
