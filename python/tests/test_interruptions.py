@@ -10,7 +10,7 @@ import warnings
 from pathlib import Path
 from unittest import mock
 
-from support import Case, Stub, forward, shared_member, until
+from support import HANG, Case, Stub, forward, shared_member, until
 
 from leasehold._transport import http as _http
 from leasehold._transport import lanes as _lanes
@@ -71,7 +71,7 @@ class InterruptionTest(Case):
             with client.lease(name, ttl=600, wait=60, renew_for=600) as lease:
                 lease.renew()
 
-        self.at_every_point(lambda: self.connect(f"http://localhost:{self.member.port}"), use)
+        self.at_every_point(lambda: self.connect(f"http://localhost:{self.member.port}"), use, more_than=500)
 
     def test_at_every_point_of_first_attempts_and_an_upgrade(self):
         def connect():
@@ -86,7 +86,8 @@ class InterruptionTest(Case):
                     pass
 
         self.enter(mock.patch("leasehold._transport.session_pool.BUSY_CALLS", 1))
-        self.at_every_point(connect, use, only=("first_attempt", "http", "session", "session_pool", "sending"))
+        modules = "first_attempt", "http", "session", "session_pool", "sending"
+        self.at_every_point(connect, use, more_than=120, only=modules)
 
     def test_at_every_point_of_a_take_in_a_session(self):
         def connect():
@@ -96,14 +97,16 @@ class InterruptionTest(Case):
             return client
 
         def use(client, _name):
-            client.quota(self.name).try_take()
-            client.quota(self.name).try_take(1000)  # It is denied.
+            self.assertTrue(client.quota(self.name).try_take())
+            self.assertFalse(client.quota(self.name).try_take(rate["burst"]))
 
-        self.member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": 1000, "perMs": 1000}])
+        rate = {"tokens": 1, "perMs": 3_600_000, "burst": 100_000}
+        self.member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[rate])
         self.enter(mock.patch("leasehold._transport.session_pool.BUSY_CALLS", 1))
-        self.at_every_point(connect, use, only=("quota", "plain_take", "first_attempt", "take_request", "http"))
+        modules = "quota", "plain_take", "first_attempt", "take_request", "http"
+        self.at_every_point(connect, use, more_than=50, only=modules)
 
-    def at_every_point(self, connect, use, only=None):
+    def at_every_point(self, connect, use, more_than, only=None):
         def work(name, profile):
             client = connect()
             sys.setprofile(profile)
@@ -115,10 +118,14 @@ class InterruptionTest(Case):
             sys.setprofile(None)
             return client, None
 
+        # A slow response would take another path, with other points.
+        self.enter(mock.patch("leasehold._transport.first_attempt.FIRST_WAIT", HANG))
         points = {}
-        work(self.name, interrupting(None, None, points))[0].close()
+        client, caught = work(self.name, interrupting(None, None, points))
+        client.close()
+        self.assertIsNone(caught)
         points = [point for point in points if only is None or Path(point[0].co_filename).stem in only]
-        self.assertGreater(len(points), 50)
+        self.assertGreater(len(points), more_than)
         gc.disable()  # A finalizer would swallow the exception.
         self.addCleanup(gc.enable)
         for index, (point, make) in enumerate(zip(points, itertools.cycle(ERRORS))):
