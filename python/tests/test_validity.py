@@ -22,12 +22,13 @@ ENDPOINTS = ["http://a.invalid", "http://b.invalid"]
 class SimulatedTest(Case):
     def setUp(self):
         self.now, self.wall_step, self.exchanges, self.sent = 0.0, 0.0, [], []
+        self.first_attempts, self.is_prompt = 0, True
         for target, replacement in {
             "leasehold._runtime.clock.uptime": lambda: self.now,
             "time.monotonic": lambda: self.now,
             "time.time": lambda: self.now + self.wall_step,
             "time.sleep": self.sleep,
-            "leasehold._transport.first_attempt._prepare": lambda *_: None,  # It needs a real socket.
+            "leasehold._transport.first_attempt.exchange": self.first_exchange,
             "leasehold._transport.http.Connection.open": self.open,
         }.items():
             patch = mock.patch(target, replacement)
@@ -51,6 +52,14 @@ class SimulatedTest(Case):
         body = step["body"] and {"retryable": step["status"] > 500, **step["body"]}
         return step["status"], {}, json.dumps(body).encode()
 
+    async def first_exchange(self, first, request, _timeout):
+        self.first_attempts += 1
+        response = await self.exchange(request, None)
+        if self.is_prompt:
+            first.response = response
+        else:  # The retry loop takes over, and reads the response.
+            first.connection.finish = mock.AsyncMock(return_value=response)
+
     def grant(self, request, **fields):
         self.exchanges.append({"request": request, "status": 200, "body": {**GRANT, **fields}})
 
@@ -65,10 +74,24 @@ class SimulatedTest(Case):
             bounds = [round(1000 * backoff.backoff_max(case["attempt"], renewal)) for renewal in (False, True)]
             self.assertEqual(bounds, [case["maxMs"], case["renewalMaxMs"]])
 
-    def test_scenarios(self):
+    def test_scenarios_in_the_retry_loop(self):
+        self.check_scenarios(has_connection=False)
+
+    def test_scenarios_in_a_first_attempt(self):
+        self.check_scenarios(has_connection=True)
+
+    def test_scenarios_in_a_first_attempt_that_the_retry_loop_completes(self):
+        self.is_prompt = False
+        self.check_scenarios(has_connection=True)
+
+    def check_scenarios(self, has_connection):
         for scenario in VALIDITY["scenarios"]:
             with self.subTest(scenario["name"]):
                 client = self.connect(ENDPOINTS)
+                if has_connection:
+                    self.grant("acquire")
+                    client.acquire("other")
+                self.first_attempts = 0
                 for step in scenario["steps"]:
                     self.exchanges = list(step.get("exchanges", ()))
                     self.sleep(step.get("sleepMs", 0) / 1000)
@@ -79,6 +102,8 @@ class SimulatedTest(Case):
                     elif step.get("call"):
                         self.fails("LEASE_LOST", lease.renew)
                     self.assertEqual((round(lease.remaining * 1000), self.exchanges), (step["remainingMs"], []))
+                if not scenario["waitMs"]:
+                    self.assertEqual(self.first_attempts, int(has_connection))
 
     def test_responses(self):
         for case in RETRIES["responses"]:
@@ -105,7 +130,7 @@ class SimulatedTest(Case):
             await runtime.sleep(min(handshake, allowed[-1]))
             if handshake > allowed[-1]:
                 raise DeadlineError
-            return mock.Mock(exchange=self.exchange, reusable=lambda: False)
+            return mock.Mock(exchange=self.exchange, session=None, reusable=lambda: False)
 
         client, allowed = self.connect([f"http://{name}.invalid" for name in "abcde"], timeout=5), []
         with mock.patch("leasehold._transport.http.Connection.open", slow_open):
