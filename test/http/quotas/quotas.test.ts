@@ -1,4 +1,4 @@
-import { checkQuotaSpec, ERRORS, OP, ProtocolError, type QuotaView } from '@leasehold/protocol'
+import { checkQuotaSpec, clusterMs, ERRORS, OP, ProtocolError, type QuotaView } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
 import t, { containing } from '#tap'
 import { decisionOf } from '../../support/decisions.js'
@@ -14,6 +14,7 @@ const URL = QUOTA_URL
 
 t.test('a quota can be set, read, listed and deleted', async (t) => {
   const { replica, api } = await quotaFixture(t)
+  replica.state.timeMs = clusterMs(7_000)
   const created = await api('PUT', URL, FULL_SPEC)
   t.same([created.status, created.body], [200, { name: 'api/search', version: 3, ...FULL_SPEC, replayed: false }])
   const short = await api('PUT', URL, BODY, { 'idempotency-key': 'k1', 'leasehold-client': 'ops' })
@@ -23,7 +24,7 @@ t.test('a quota can be set, read, listed and deleted', async (t) => {
     principal: 'ops',
     name: 'api/search',
     spec: FULL_SPEC,
-    request: { scope: 'p:ops', key: 'k1', lowest: 0, knownMs: replica.state.timeMs },
+    request: { scope: 'p:ops', key: 'k1', lowest: 0, knownMs: 7_000 },
   })
   const child = {
     bandwidths: [
