@@ -76,7 +76,9 @@ export class Project {
     for (const { text } of blocksOf(readFileSync(join(ROOT, 'docs/guides/python-frameworks.md'), 'utf8')))
       project.write(/^# (\S+)\n/.exec(text)![1]!, text.replaceAll('ttl=10,', 'ttl=3600,'))
     for (const [name, text] of Object.entries(files)) project.write(name, text)
-    await project.cluster.serve('n1')
+    await project.cluster.plan('n1')
+    project.cluster.startAlone('n1')
+    await project.cluster.settled('n1')
     return project
   }
 
