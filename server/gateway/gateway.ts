@@ -100,7 +100,8 @@ export class Gateway {
     // Traefik and Caddy offer both protocols, and checks need the first.
     const https = { ...http, ALPNProtocols: ['http/1.1', 'h2'] }
     this.#server = port === null ? createServer(http, listener) : port.createServer(https, listener)
-    divertHttp2(this.#server, port === null ? 'connection' : 'secureConnection', (socket) => this.#envoy.accept(socket))
+    const connected = port === null ? 'connection' : 'secureConnection'
+    divertHttp2(this.#server, connected, intake.clock, (socket) => this.#envoy.accept(socket))
     // By default Node drops the headers after a certain count, so padding could hide the key.
     this.#server.maxHeadersCount = 0
     this.#server.maxConnections = options.connectionsMax

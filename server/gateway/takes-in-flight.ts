@@ -134,8 +134,7 @@ export class TakesInFlight<C extends Caller> implements ReplySink {
   }
 
   #abandon(id: number, { caller, take }: Pending<C>): void {
-    const items = take.items.filter(this.#hasAllowances)
-    if (items.length > 0 && !caller.staysCounted) this.#abandoned.set(id, { ...take, items })
+    if (take.items.some(this.#hasAllowances) && !caller.staysCounted) this.#abandoned.set(id, take)
   }
 
   /** `takenAtMs` is set if the take was counted. The refund is deferred, because the quota service is not reentrant. */
@@ -143,8 +142,9 @@ export class TakesInFlight<C extends Caller> implements ReplySink {
     const take = this.#abandoned.get(id)
     if (take === undefined) return
     this.#intake.clock.soon(() => {
-      if (takenAtMs !== undefined)
-        for (const item of take.items) this.#intake.quotas.abandon({ ...take, items: [item] }, takenAtMs)
+      for (const item of take.items)
+        if (takenAtMs !== undefined && item.key !== null)
+          this.#intake.quotas.abandon({ ...take, items: [item] }, takenAtMs)
       this.#abandoned.delete(id)
       if (this.#isClosed) this.close()
     })

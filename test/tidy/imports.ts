@@ -86,7 +86,11 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
-  'server/gateway': policy(['server/intake', 'server/listener', 'server/tls'], [], ['protobufjs', 'node:*']),
+  'server/gateway': policy(
+    ['server/intake', 'server/listener', 'server/tls'],
+    ['server/ports'],
+    ['protobufjs', 'node:*'],
+  ),
   'server/member': { ...policy(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), deepImports: true },
   'server/cli': ANY,
   'server/bin': ANY,

@@ -52,7 +52,8 @@ export class Call implements Caller {
     this.#timeoutMs = Math.min(allowedMs, this.#failsOpen ? defaultTimeoutMs(replica.timeoutScale) : L.timeoutMsMax)
     this.#dueMs = clock.monotonicMs() + this.#timeoutMs
     if (charges.length > 0) this.#charge(charges)
-    else this.#submit(this.#timeoutMs)
+    else if (this.#steps.length > 0) this.#submit(this.#timeoutMs)
+    else this.#proceed()
   }
 
   /** The stream has closed. */

@@ -20,8 +20,8 @@ import { digestKey } from '../request-key.js'
 import type { Descriptor, Request } from './messages.js'
 
 export interface DescriptorRule {
-  /** A `check` takes nothing, and a `charge` is recorded even beyond the limit. */
-  readonly action: 'take' | 'check' | 'charge'
+  /** A `check` takes nothing, and a `charge` is recorded even beyond the limit. `none` is a charge of 0. */
+  readonly action: 'take' | 'check' | 'charge' | 'none'
   readonly item: TakeItem
   /** A plan that the quota does not have. As in the middleware, the quota's own limit then applies. */
   readonly unknownPlan: string | null
@@ -67,8 +67,9 @@ function ruleOf(request: Request, { entries, override, hits, isNegative }: Descr
   const hasKey = parts.length > 0 || charge !== undefined || spec?.perKey === true
   const key = hasKey ? (keyOfText(joinKeyParts(parts), createHash) ?? NO_KEY) : null
   const hasPlan = spec !== undefined && planOf(spec, plan) !== undefined
+  const [ifFree, otherwise] = charge === undefined ? (['check', 'take'] as const) : (['none', 'charge'] as const)
   return {
-    action: cost === 0 ? 'check' : charge === undefined ? 'take' : 'charge',
+    action: cost === 0 ? ifFree : otherwise,
     item: takeItem(quota, Math.max(1, cost), key, hasPlan ? plan : null),
     unknownPlan: hasPlan || plan === '' || spec === undefined ? null : plan,
   }

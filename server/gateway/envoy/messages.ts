@@ -56,7 +56,7 @@ export interface Response {
 }
 
 /** A byte that flags compression, and the message's length. */
-const PREFIX_BYTES = 5
+export const PREFIX_BYTES = 5
 
 /** Decodes the body of a call. Throws ProtocolError INVALID_ARGUMENT. */
 export function decodeRequest(body: Buffer): Request {

@@ -1,6 +1,8 @@
 /**
  * Envoy's rate limit service: the HTTP/2 connections of the gateway port, and the bounds on their streams. It uses bare
  * `node:http2`, which needs about half the CPU of a gRPC library.
+ *
+ * Never destroy a session inside one of its own callbacks: Node.js 20 then uses freed memory.
  */
 import {
   type IncomingHttpHeaders,
@@ -19,7 +21,7 @@ import { Call, type CallConnection } from './call.js'
 import { Charges } from './charges.js'
 import { type DescriptorRule, rulesOf, UserError } from './descriptors.js'
 import { isOpen, parseTimeoutMs, reset, sendError, sendMessage } from './grpc-call.js'
-import { decodeRequest, encodeHealth, METHOD } from './messages.js'
+import { decodeRequest, encodeHealth, METHOD, PREFIX_BYTES } from './messages.js'
 
 /** What the service shares with the checks on its port. The first two throw ProtocolError. */
 export interface PortRules {
@@ -134,7 +136,7 @@ export class RateLimitService {
     stream.on('data', (chunk: Buffer) => {
       if (stream.headersSent) return
       bytes += chunk.length
-      if (bytes > L.messageBytesMax)
+      if (bytes > PREFIX_BYTES + L.messageBytesMax)
         call.refuse(new UserError('TOO_LARGE', `the message is over ${L.messageBytesMax} bytes long`))
       else if (!memory.admits(USE.query, chunk.length)) call.refuse(memory.rejection(USE.query))
       else {
