@@ -1,68 +1,26 @@
-/** The gateway port of an in-memory member: keys, responses, authentication, outages, shutdown and flags. */
-import { createHash } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { writeFileSync } from 'node:fs'
 import { Agent, type OutgoingHttpHeaders } from 'node:http'
 import type { Socket } from 'node:net'
 import { ERRORS, OK, OP } from '@leasehold/protocol'
-import { Gateway, type GatewayOptions, TrustedProxies } from '@leasehold/server/gateway'
-import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
+import { TrustedProxies } from '@leasehold/server/gateway'
 import { timeoutScaleOf } from '@leasehold/server/log'
 import { Credentials, TlsClientPort } from '@leasehold/server/tls'
-import { freePorts } from '#bench/system/ports.js'
 import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
 import { GATEWAY_LIMITS } from '#server/gateway/limits.js'
 import { requestKey } from '#server/gateway/request-key.js'
 import { parseRule } from '#server/gateway/rule.js'
 import { readSecrets } from '#server/gateway/secrets.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
-import t, { type Test } from '#tap'
+import t from '#tap'
 import { FakeQuotaService } from '../http/support/fake-quota-service.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { decisionOf } from '../support/decisions.js'
-import { memoryReplica, serve } from '../support/member.js'
 import { closeWithQueuedRequests } from '../support/queued-requests.js'
-import { midMonthClock, RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock } from '../support/real.js'
 import { until } from '../support/until.js'
+import { failure, fixture, JSON_TYPE, keyOf, perDay, SLOW } from './fixture.js'
 import { send } from './send.js'
-
-const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000, burst: tokens }] })
-const keyOf = (secret: string) => `sha256:${createHash('sha256').update(secret).digest('hex')}`
-const failure = (status: number, code: string) => ({ status, headers: { 'leasehold-error': code } })
-const JSON_TYPE = { 'content-type': 'application/json' }
-const SLOW = 'timeoutMs=10000'
-
-async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
-  const telemetry = new RecordingTelemetry()
-  const replica = await memoryReplica({ bootstrapped: true, clock: midMonthClock })
-  const served = await serve({ replica })
-  let isEnding = false
-  const { clock = realClock } = overrides
-  // Skips the wait for health checks at the end of a test.
-  const after: typeof clock.after = (ms, task) => (isEnding ? realClock.after(0, task) : clock.after(ms, task))
-  // The gateway gets its own admission control, so that a test can change it and still use the HTTP API.
-  const shared = { replica, random: realRandom, telemetry, quotas: served.services.quotas }
-  const intake = createIntake({ ...shared, ...overrides, clock: { ...clock, after } })
-  const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
-  const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
-  const { port } = await gateway.listen({ host: '127.0.0.1', port: (await freePorts(1))[0]! })
-  t.teardown(async () => {
-    isEnding = true
-    await gateway.close()
-    intake.close()
-    await served.close()
-  })
-  const api = async (method: string, path: string, body?: object, key?: string) => {
-    const headers = { ...JSON_TYPE, ...(key && { authorization: `Bearer ${key}` }) }
-    const response = await send(served.port, `/v1/${path}`, headers, { method, body: body ? JSON.stringify(body) : '' })
-    if (response.status >= 300) throw new Error(response.body)
-    return JSON.parse(response.body)
-  }
-  await api('PUT', 'quotas/api%2Fkeys', { ...perDay(2), perKey: true, plans: { pro: perDay(100) } })
-  const check = (rule: string, headers: OutgoingHttpHeaders = {}, more: Parameters<typeof send>[3] = {}) =>
-    send(port, `/v1/check/${rule}`, headers, more)
-  return { gateway, port, intake, telemetry, api, apiPort: served.port, check }
-}
 
 t.test('a URL that could disable or change a limit is rejected', async (t) => {
   const queries = [
