@@ -54,5 +54,34 @@ install_pinned() {
   fi
 }
 
+# Saves Envoy's published definition of its rate limit service, with its imports, as a FileDescriptorSet.
+install_envoy_protos() {
+  local protos=$HOME/.cache/leasehold-envoy-protos python=$HOME/.cache/leasehold-tools/bin/python pinned
+  pinned=$(dirname "$0")/test-tools-protos.txt
+  if [ -s "$protos/rls.binpb" ] && cmp -s "$pinned" "$protos/installed.txt"; then
+    return
+  elif [ ! -x "$python" ]; then
+    echo "$python is not installed: the tests that need Envoy's protocol definitions will be skipped" >&2
+    return
+  fi
+  rm -rf "$protos"
+  "$python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile --no-deps \
+    --only-binary :all: --target "$protos/packages" --requirement "$pinned"
+  PYTHONPATH=$protos/packages "$python" - "$protos/rls.binpb" <<'PYTHON'
+import pathlib, sys
+from envoy.service.ratelimit.v3.rls_pb2 import DESCRIPTOR
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+
+files, result = [DESCRIPTOR], FileDescriptorSet()
+for file in files:
+    files += [imported for imported in file.dependencies if imported not in files]
+    file.CopyToProto(result.file.add())
+pathlib.Path(sys.argv[1]).write_bytes(result.SerializeToString())
+PYTHON
+  rm -rf "$protos/packages"
+  cp "$pinned" "$protos/installed.txt"
+}
+
 install_pinned leasehold-tools test-tools.txt
+install_envoy_protos
 [ "${1:-}" = --tests-only ] || install_pinned leasehold-bench-tools test-tools-bench.txt
