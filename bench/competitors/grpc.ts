@@ -8,7 +8,7 @@ const HEAD_BYTES = 5
 const MESSAGE_BYTES_MAX = 1 << 20
 const EMPTY = Buffer.alloc(0)
 
-function encodeFrame(message: Uint8Array): Buffer {
+export function encodeFrame(message: Uint8Array): Buffer {
   const frame = Buffer.allocUnsafe(HEAD_BYTES + message.length)
   frame[0] = 0
   frame.writeUInt32BE(message.length, 1)
@@ -38,15 +38,18 @@ class FrameDecoder {
 export class GrpcClient {
   readonly #connection: Http2Connection
   readonly #authority: string
+  readonly #metadata: readonly Header[]
 
-  private constructor(connection: Http2Connection, authority: string) {
+  private constructor(connection: Http2Connection, authority: string, metadata: readonly Header[]) {
     this.#connection = connection
     this.#authority = authority
+    this.#metadata = metadata
   }
 
-  static async open(url: string): Promise<GrpcClient> {
+  /** `metadata` is sent with every call. */
+  static async open(url: string, metadata: readonly Header[] = []): Promise<GrpcClient> {
     const { host, hostname, port } = new URL(url)
-    return new GrpcClient(await Http2Connection.open(hostname, Number(port)), host)
+    return new GrpcClient(await Http2Connection.open(hostname, Number(port)), host, metadata)
   }
 
   #request(path: string, received: (message: Buffer) => void, onEnd: (complete: boolean) => void): number {
@@ -57,6 +60,7 @@ export class GrpcClient {
       [':authority', this.#authority],
       ['content-type', 'application/grpc'],
       ['te', 'trailers'],
+      ...this.#metadata,
     ]
     const frames = new FrameDecoder()
     const onData = (chunk: Buffer): void => {
