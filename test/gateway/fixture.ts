@@ -14,6 +14,13 @@ export const keyOf = (secret: string) => `sha256:${createHash('sha256').update(s
 export const failure = (status: number, code: string) => ({ status, headers: { 'leasehold-error': code } })
 export const JSON_TYPE = { 'content-type': 'application/json' }
 export const SLOW = 'timeoutMs=10000'
+export const GATEWAY_DEFAULTS = {
+  principal: 'gateway',
+  secrets: null,
+  port: null,
+  awaitsAuthentication: false,
+  connectionsMax: 100,
+}
 
 export async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
   const telemetry = new RecordingTelemetry()
@@ -26,8 +33,7 @@ export async function fixture(t: Test, options: Partial<GatewayOptions> = {}, ov
   // The gateway gets its own admission control, so that a test can change it and still use the HTTP API.
   const shared = { replica, random: realRandom, telemetry, quotas: served.services.quotas }
   const intake = createIntake({ ...shared, ...overrides, clock: { ...clock, after } })
-  const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
-  const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
+  const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...GATEWAY_DEFAULTS, ...options })
   const { port } = await gateway.listen({ host: '127.0.0.1', port: (await freePorts(1))[0]! })
   t.teardown(async () => {
     isEnding = true
