@@ -11,6 +11,7 @@
  * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
  * | `js sql`, `python sql` | needs a database. Not run here, but by test/client/sql/servers.long.ts                |
  * | `LANG program` | a service or its schema. Not run here, but by a test of its page that uses programs.ts        |
+ * | `LANG envoy`   | needs Envoy. Not run here, but by test/deploy/envoy.soak.ts                                   |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
  * | `text`         | the output of the previous block                                                              |
@@ -37,6 +38,9 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['js program', null],
   ['python program', null],
   ['sql program', null],
+  ['sh envoy', null],
+  ['yaml envoy', null],
+  ['text envoy', null],
   ['text', 'output'],
   ['text partial', 'partial-output'],
   ['text syntax', null],
