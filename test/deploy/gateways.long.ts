@@ -10,7 +10,7 @@ import { listenOnFreePort } from '../support/listen.js'
 import { loopbackMissing } from '../support/loopback.js'
 import { waitFor } from '../support/until.js'
 import { GATEWAYS, type GatewayName, startGateway } from './gateway.js'
-import { SECRET, startCluster } from './gateway-cluster.js'
+import { SECRET, startCluster, usageByKey } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
 
@@ -138,14 +138,7 @@ async function setQuota(t: Test, { cluster, cli }: Started, quota: string, ...fl
 
 /** Returns a function from an API key to its usage, as of now. */
 async function readUsage({ cluster }: Started): Promise<(apiKey: string) => number> {
-  const used = new Map<string, number>()
-  const url = `${cluster.url(await cluster.settled(...NAMES))}/v1/quotas/api%2Fby-key/keys?per=month`
-  for (let after: string | null = ''; after !== null; ) {
-    const response = await fetch(after === '' ? url : `${url}&after=${encodeURIComponent(after)}`)
-    const page = (await response.json()) as { usage: { key: string; used: number }[]; next: string | null }
-    for (const row of page.usage) used.set(row.key, row.used)
-    after = page.next
-  }
+  const used = await usageByKey(cluster, 'api/by-key')
   return (apiKey) => used.get(`sha256:${hash('sha256', apiKey)}`) ?? 0
 }
 

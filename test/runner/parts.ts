@@ -12,6 +12,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   etcd: ['etcd/'],
   pods: ['deploy/pods'],
   kubernetes: ['deploy/kubernetes'],
+  envoy: ['deploy/envoy'],
   install: ['install/', 'repo/'],
   bench: ['bench/'],
   memory: ['member/heap-budgets'],

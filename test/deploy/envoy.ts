@@ -1,0 +1,101 @@
+/** Runs the shipped Envoy configuration on loopback, in front of a backend that responds like an LLM. */
+import { spawn } from 'node:child_process'
+import { createHmac, randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
+import type { Test } from 'tap'
+import { freePorts } from '#bench/system/ports.js'
+import { killAtExit } from '../chaos/exit-hooks.js'
+import { send } from '../gateway/send.js'
+import { listenOnFreePort } from '../support/listen.js'
+import { scratch } from '../support/process.js'
+import { blocksOf } from '../tour/blocks.js'
+import { ROOT } from '../tour/pages.js'
+import { edited } from '../tour/programs.js'
+import type { Upstreams } from './gateway.js'
+import { eventually, shippedFile } from './shipped-file.js'
+
+const ENVOY = join(homedir(), '.cache/leasehold-envoy/bin/envoy')
+const JWT_KEY = randomBytes(32)
+
+export const envoyMissing = !existsSync(ENVOY) && 'needs Envoy: run scripts/install-envoy.sh'
+export const GUIDE = 'docs/guides/rate-limit-with-envoy.md'
+/** The usage that the backend reports. */
+export const TOKENS = 600
+
+export const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
+export const SHIPPED = read('deploy/gateways/envoy.yaml')
+
+/** The first block of a page that contains `part`. */
+export function snippet(part: string, indent = 0, page = GUIDE): string {
+  const block = blocksOf(read(page)).find(({ text }) => text.includes(part))!
+  return `${block.text.replaceAll(/^/gm, ' '.repeat(indent))}\n`
+}
+
+/** The first match in the shipped file, to use as the key of an edit. */
+export const section = (pattern: RegExp): string => pattern.exec(SHIPPED)![0]
+
+export function bearer(claims: object, key = JWT_KEY): { authorization: string } {
+  const parts = [{ alg: 'HS256' }, { iss: 'my-issuer', aud: 'my-api', ...claims }]
+  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
+  return { authorization: `Bearer ${signed}.${createHmac('sha256', key).update(signed).digest('base64url')}` }
+}
+
+/** Echoes each request, with a usage. Flags in the query string change the response. */
+export async function startBackend(t: Test) {
+  const server = createServer({ maxHeaderSize: 2 ** 17 }, async (request, response) => {
+    const { method, url, headers } = request
+    const has = (flag: string) => url!.split(/[?&]/).includes(flag)
+    const usage = has('no-usage') ? null : { total_tokens: TOKENS }
+    const body = has('large') ? 'x'.repeat(2 ** 21) : await text(request)
+    const json = JSON.stringify({ method, url, headers, body, usage })
+    response.statusCode = has('error') ? 500 : 200
+    response.setHeader('content-type', `${has('stream') ? 'text/event-stream' : 'application/json'}; charset=utf-8`)
+    if (has('stream')) response.write('data: {"usage":null}\n\n')
+    if (has('hang')) return
+    if (has('stream')) response.end(`data: ${json}\n\ndata: [DONE]\n\n`)
+    else if (headers['accept-encoding']) response.setHeader('content-encoding', 'gzip').end(gzipSync(json))
+    else response.end(json)
+  })
+  return { server, backendPort: await listenOnFreePort(t, server) }
+}
+
+/** Runs a script whose last command is `envoy`, until the test ends. Resolves once it serves on `port`. */
+export async function runEnvoy(t: Test, script: string, files: Record<string, string>, port: number, env = {}) {
+  const cwd = scratch(t)
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content)
+  const alias = 'envoy() { exec "$0" --disable-hot-restart --concurrency 2 --log-level error "$@"; }'
+  const child = spawn('bash', ['-ec', `${alias}\n${script}`, ENVOY], { cwd, env: { PATH: process.env.PATH, ...env } })
+  killAtExit(child)
+  const [log, closed] = [text(child.stderr), once(child, 'close')]
+  t.teardown(async () => {
+    child.kill('SIGKILL')
+    await closed
+  })
+  // Envoy rejects this path before any filter runs.
+  await eventually(async () => child.exitCode !== null || (await send(port, '/%2F')).status === 400)
+  if (child.exitCode !== null) throw new Error(`Envoy did not start: ${await log}`)
+}
+
+/** Resolves with Envoy's port. The first occurrence of each key of `edits` is replaced. */
+export async function startEnvoy(t: Test, upstreams: Upstreams, edits: Record<string, string> = {}): Promise<number> {
+  const { memberPorts, backendPort, secret } = upstreams
+  const [port] = (await freePorts(1)) as [number]
+  const local = (port?: number) => `127.0.0.1, port_value: ${port}`
+  const config = shippedFile('gateways/envoy.yaml', {
+    ...Object.fromEntries(
+      [0, 1, 2].map((at) => [`192.0.2.${at + 1}, port_value: 7422`, local(memberPorts[at % memberPorts.length])]),
+    ),
+    '192.0.2.10, port_value: 8080': local(backendPort),
+    '0.0.0.0, port_value: 8000': local(port),
+  })
+  const jwks = JSON.stringify({ keys: [{ kty: 'oct', k: JWT_KEY.toString('base64url') }] })
+  const files = { 'envoy.yaml': edited(config, edits), 'jwks.json': jwks }
+  await runEnvoy(t, 'envoy -c envoy.yaml', files, port, { GATEWAY_SECRET: secret })
+  return port
+}
