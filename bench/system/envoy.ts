@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { freePorts } from './ports.js'
 
-const ENVOY = join(homedir(), '.cache/leasehold-envoy/bin/envoy')
+export const ENVOY = join(homedir(), '.cache/leasehold-envoy/bin/envoy')
 
 export const hasEnvoy = (): boolean => existsSync(ENVOY)
 

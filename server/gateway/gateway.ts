@@ -134,6 +134,14 @@ export class Gateway {
     response.on('finish', () => account.add(USE.query, -bytes))
   }
 
+  /** Call before `listen`. Envoy retries a refused connection elsewhere, but not a call that a starting member denies. */
+  async awaitReady(): Promise<void> {
+    const { clock, replica } = this.#options.intake
+    const untilMs = clock.monotonicMs() + L.startWaitMs
+    while (replica.unreadyCause !== null && clock.monotonicMs() < untilMs)
+      await new Promise<void>((resolve) => clock.after(L.startPollMs, resolve))
+  }
+
   /** Resolves with the bound address. */
   async listen(options: ListenOptions): Promise<AddressInfo> {
     await once(this.#server.listen(options), 'listening')

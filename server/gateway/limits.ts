@@ -35,6 +35,9 @@ export const GATEWAY_LIMITS = {
   checkConnectionsMs: 1_000,
   /** Longer than the idle timeouts of nginx, Traefik and Caddy, so that the gateway closes a connection first. */
   keepAliveMs: 130_000,
+  /** How long the port stays closed while the member is not ready. It must open without a quorum too, to fail open. */
+  startWaitMs: 3_000,
+  startPollMs: 20,
   /** How long `/readyz` waits for a leader. The shipped health checks allow 900 ms. */
   leaderWaitMs: 500,
   /** At shutdown, how long to serve while not ready. The shipped health checks run every second, for up to a second. */
@@ -49,6 +52,9 @@ export const GATEWAY_LIMITS = {
   messageBytesMax: 131_072,
   /** On one connection. Envoy opens another when it needs more. */
   streamsMax: 256,
+  /** Envoy resets a call whenever it times out or its user hangs up. More end the connection; Node.js 20 allows 1,000. */
+  resetsBurst: 10_000,
+  resetsPerSecond: 1_000,
   /** HTTP/2's flow-control window for a connection. With the default, one large message would delay the others. */
   windowBytes: 1_048_576,
   /** The share of Envoy's timeout that a decision may take. The rest is for the network. */

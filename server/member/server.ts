@@ -267,6 +267,10 @@ async function loadPorts(config: ServerConfig, budgets: HeapBudgets, onClose: On
 async function openGateway(port: GatewayPort, intake: Intake, config: ServerConfig, onClose: OnClose): Promise<string> {
   const gateway = port.create({ intake, awaitsAuthentication: awaitedInitializer(config) !== undefined })
   onClose(() => gateway.close())
+  // Until a port is open, nothing else keeps the process running.
+  const keepAlive = setInterval(() => {}, 1_000)
+  await gateway.awaitReady()
+  clearInterval(keepAlive)
   const bound = await gateway
     .listen({ ...listenOptions(port.address), backlog: BACKLOG })
     .catch(cannotListen(port.address, '--gateway-listen'))

@@ -2,13 +2,13 @@
 import { spawn } from 'node:child_process'
 import { createHmac, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
-import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import type { Test } from 'tap'
+import { ENVOY, hasEnvoy } from '#bench/system/envoy.js'
 import { freePorts } from '#bench/system/ports.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
 import { send } from '../gateway/send.js'
@@ -20,10 +20,9 @@ import { edited } from '../tour/programs.js'
 import type { Upstreams } from './gateway.js'
 import { eventually, shippedFile } from './shipped-file.js'
 
-const ENVOY = join(homedir(), '.cache/leasehold-envoy/bin/envoy')
 const JWT_KEY = randomBytes(32)
 
-export const envoyMissing = !existsSync(ENVOY) && 'needs Envoy: run scripts/install-envoy.sh'
+export const envoyMissing = !hasEnvoy() && 'needs Envoy: run scripts/install-envoy.sh'
 export const GUIDE = 'docs/guides/rate-limit-with-envoy.md'
 /** The usage that the backend reports. */
 export const TOKENS = 600

@@ -35,7 +35,7 @@ export async function gatewayCluster(t: Test, size = 1, options: Partial<Gateway
     t.teardown(() => run(close(), 100))
     const telemetry = member.telemetry as RecordingTelemetry
     const logged = (name: string) => telemetry.logs.filter(({ event }) => event === name).map(({ fields }) => fields)
-    return { member, intake, port, telemetry, logged, close }
+    return { gateway, member, intake, port, telemetry, logged, close }
   }
   const leader = await listen(cluster.leader)
   const follower = size === 1 ? leader : await listen(cluster.followers[0])

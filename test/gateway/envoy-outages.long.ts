@@ -184,3 +184,16 @@ t.test('shutdown: unready for 2.5 s if probed, then GOAWAY, and calls in flight 
     t.same([await unfinished.outcome, quotas.usage()], ['reset', ['k month 605']])
   }
 })
+
+t.test('a starting member waits until it is ready, but at most 3 s', async (t) => {
+  const { cluster, member, gateway } = await start(t)
+  const waitedMs = async (fromMs = cluster.time.nowMs) =>
+    cluster.until(gateway.awaitReady().then(() => cluster.time.nowMs - fromMs))
+  t.equal(await waitedMs(), 0)
+  member.isolate()
+  await cluster.advance(3_000)
+  t.equal(await waitedMs(), 3_000)
+  cluster.network.heal()
+  t.ok((await waitedMs()) < 3_000)
+  t.equal(member.replica.unreadyCause, null)
+})

@@ -159,6 +159,7 @@ test('keys', async (t) => {
     [{ user: 'u', quota: 'q', key: 'a', plan: '' }, rateLimitKey([keyOf('u'), 'a'])],
   ]
   for (const name of ['path', 'user-agent', 'user_agent']) keys.push([{ [name]: 'a,b' }, keyOf('a,b')])
+  for (const name of ['PATH', ':path', 'api_path']) keys.push([{ [name]: `/a?${name}=1,2` }, keyOf('/a')])
   for (const entries of [{ quota: 'q' }, { key: '' }, { user: '' }, { remote_address: 'unknown' }])
     keys.push([entries, '(no key)'])
   const used = new Map<string, number>()
@@ -170,6 +171,15 @@ test('keys', async (t) => {
   for (const name of ['key', 'remote_address', 'authorization', 'user'])
     t.equal((await call([d(K), d({ [name]: 'a,b' })])).code, 'OVER_LIMIT', `a comma in ${name}`)
   t.same(quotas.usage().sort(), expected())
+})
+
+test("a shared quota ignores Envoy's constants, and a shadow quota admits any value", async (t) => {
+  const { quotas, call } = await start(t)
+  await quotas.set({ bandwidths: ['9/day'], perKey: false }, 'shared')
+  await quotas.set({ bandwidths: ['9/day'], shadow: true }, 'shadow')
+  t.same(balances(await call([d({ generic_key: 'a', header_match: 'b' })], { domain: 'shared' })), ['OK 8/9 DAY'])
+  const shadows = [d({ quota: 'shadow', user: 'a,b' }), d({ quota: 'shadow', ...K }, 2 ** 32)]
+  t.same(balances(await call([...shadows, d(K)])), ['OK', 'OK', 'OK 999/1000 MONTH'])
 })
 
 test('calls, checks and the middleware share buckets', async (t) => {

@@ -200,3 +200,15 @@ t.test('health checks need no secret, and a locked member serves nothing', async
     ['NOT_SERVING', 'OVER_LIMIT NO_QUORUM'],
   )
 })
+
+t.test('a wrong secret ends the connection within a second, and not with each call', async (t) => {
+  const { cluster, leader } = await gatewayCluster(t, 1, { secrets: ['s'.repeat(32)] })
+  const client = await rawClient(t, leader.port)
+  const goaway = once(client.session, 'goaway')
+  for (let calls = 0; calls < 3; calls++) {
+    t.equal(await client.call(TAKE), 'UNAUTHENTICATED')
+    await cluster.advance(0)
+  }
+  await cluster.advance(1_500)
+  t.equal((await goaway)[0], 0)
+})

@@ -74,7 +74,8 @@ export class Call implements Caller {
   undecided(): boolean {
     const quotas = this.#rules.map(({ item }) => item.quota).join(', ')
     if (!this.#failsOpen) {
-      this.failed('NO_QUORUM', `cannot check ${quotas} within ${this.#timeoutMs} ms`)
+      const advice = this.#timeoutMs < L.timeoutMs ? `: raise the timeout of Envoy's filter to 1s` : ''
+      this.failed('NO_QUORUM', `cannot check ${quotas} within ${this.#timeoutMs} ms${advice}`)
       return false
     }
     this.#connection.failures.failedOpen(quotas)

@@ -17,10 +17,10 @@ import {
 } from '@leasehold/protocol'
 import { GATEWAY_LIMITS as L } from '../limits.js'
 import { digestKey } from '../request-key.js'
-import type { Descriptor, Request } from './messages.js'
+import type { Descriptor, Entry, Request } from './messages.js'
 
 export interface DescriptorRule {
-  /** A `check` takes nothing, and a `charge` is recorded even beyond the limit. `none` is a charge of 0. */
+  /** A `check` takes nothing, and a `charge` is recorded even beyond the limit. `none` is always admitted. */
   readonly action: 'take' | 'check' | 'charge' | 'none'
   readonly item: TakeItem
   /** A plan that the quota does not have. As in the middleware, the quota's own limit then applies. */
@@ -32,8 +32,11 @@ export class UserError extends ProtocolError {}
 
 type SpecOf = (quota: string) => QuotaSpec | undefined
 
+const PATH = /path$/i
 /** Entries whose values often contain commas, and are not lists. */
-const FREE_TEXT = /^(?:path|user[-_]agent)$/i
+const FREE_TEXT = /(?:path|user[-_]agent)$/i
+/** Envoy's default names for constants. A descriptor needs at least one entry, even for a shared quota. */
+const CONSTANTS = ['generic_key', 'header_match']
 
 /** Throws ProtocolError. */
 export function rulesOf(request: Request, specOf: SpecOf): readonly DescriptorRule[] {
@@ -50,22 +53,24 @@ function ruleOf(request: Request, { entries, override, hits, isNegative }: Descr
   if (isNegative)
     throw invalidArgument('is_negative_hits is not supported: charge the actual cost with "charge: after"')
   const settings: { quota?: string; plan?: string; charge?: string } = {}
-  const parts: (string | null)[] = []
-  for (const { name, value } of entries) {
-    if (name !== 'quota' && name !== 'plan' && name !== 'charge') parts.push(keyPartOf(name, value))
+  const parts: Entry[] = []
+  for (const entry of entries) {
+    const { name, value } = entry
+    if (name !== 'quota' && name !== 'plan' && name !== 'charge') parts.push(entry)
     else if (settings[name] === undefined) settings[name] = value.toString()
     else throw invalidArgument(`a descriptor has two ${name} entries: remove one`)
   }
   const { quota = request.domain, plan = '', charge } = settings
   if (charge !== undefined && charge !== 'after') throw invalidArgument(`charge must be after, not ${describe(charge)}`)
   const cost = hits === null ? request.hits || 1 : Number(hits.value.toString())
-  if (cost > LIMITS.quotaTokensMax)
-    throw new UserError('INVALID_ARGUMENT', `hits_addend is ${cost}, and the maximum is ${LIMITS.quotaTokensMax}`)
   const spec = specOf(quota)
   if (charge !== undefined && spec?.perKey === false)
     throw invalidArgument(`"charge: after" needs a per-key quota, and ${quota} is shared`)
-  const hasKey = parts.length > 0 || charge !== undefined || spec?.perKey === true
-  const key = hasKey ? (keyOfText(joinKeyParts(parts), createHash) ?? NO_KEY) : null
+  const hasKey = parts.some(({ name }) => !CONSTANTS.includes(name)) || charge !== undefined || spec?.perKey === true
+  const key = hasKey ? (keyOfText(joinKeyParts(parts.map(keyPartOf)), createHash) ?? NO_KEY) : null
+  const problem = userProblem(parts, cost)
+  if (problem !== null && spec?.shadow) return { action: 'none', item: takeItem(quota, 1, key), unknownPlan: null }
+  if (problem !== null) throw new UserError('INVALID_ARGUMENT', problem)
   const hasPlan = spec !== undefined && planOf(spec, plan) !== undefined
   const [ifFree, otherwise] = charge === undefined ? (['check', 'take'] as const) : (['none', 'charge'] as const)
   return {
@@ -75,11 +80,17 @@ function ruleOf(request: Request, { entries, override, hits, isNegative }: Descr
   }
 }
 
-function keyPartOf(name: string, value: Buffer): string | null {
-  const text = value.toString(name === 'key' ? 'utf8' : 'latin1')
+function userProblem(parts: readonly Entry[], cost: number): string | null {
+  if (cost > LIMITS.quotaTokensMax) return `hits_addend is ${cost}, and the maximum is ${LIMITS.quotaTokensMax}`
   // Envoy may have joined a repeated header. The backend might use either value, so neither may be charged.
-  if (text.includes(',') && !FREE_TEXT.test(name))
-    throw new UserError('INVALID_ARGUMENT', `the entry ${describe(name)} must have one value, without commas`)
+  const list = parts.find(({ name, value }) => value.includes(',') && !FREE_TEXT.test(name))
+  return list === undefined ? null : `the entry ${describe(list.name)} must have one value, without commas`
+}
+
+function keyPartOf({ name, value }: Entry): string | null {
+  if (name === 'key') return value.toString()
+  const text = value.toString('latin1')
   if (name === 'remote_address') return keyOfAddress(text, L.v6Bits, isIP)
-  return name === 'key' ? text : digestKey(name.toLowerCase(), text)
+  // Envoy's `:path` includes the query, with which a user could get a new bucket for each request.
+  return digestKey(name.toLowerCase(), PATH.test(name) ? text.split('?', 1)[0]! : text)
 }

@@ -29,8 +29,13 @@ export const CODE = { ok: 1, overLimit: 2 } as const
 export const UNIT = { unknown: 0, second: 1, minute: 2, hour: 3, day: 4, month: 5, week: 7 } as const
 const HEALTH_STATUS = { serving: 1, notServing: 2 } as const
 
+export interface Entry {
+  readonly name: string
+  readonly value: Buffer
+}
+
 export interface Descriptor {
-  readonly entries: readonly { readonly name: string; readonly value: Buffer }[]
+  readonly entries: readonly Entry[]
   readonly override: object | null
   readonly hits: { readonly value: { toString(): string } } | null
   readonly isNegative: boolean

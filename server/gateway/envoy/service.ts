@@ -35,9 +35,15 @@ interface Connection extends CallConnection {
   readonly session: ServerHttp2Session
   /** When each open stream began, oldest first. */
   readonly streams: Map<ServerHttp2Stream, number>
+  /** The next sweep closes it. Any sooner, a wrong secret would cost a handshake for each request. */
+  mustClose: boolean
 }
 
-const SESSION_OPTIONS = { settings: { maxConcurrentStreams: L.streamsMax, maxHeaderListSize: L.headerBytesMax } }
+const SESSION_OPTIONS = {
+  settings: { maxConcurrentStreams: L.streamsMax, maxHeaderListSize: L.headerBytesMax },
+  streamResetBurst: L.resetsBurst,
+  streamResetRate: L.resetsPerSecond,
+}
 /** The heap size of a Buffer, without its bytes. */
 const CHUNK_BYTES = 128
 
@@ -69,14 +75,24 @@ export class RateLimitService {
     const session = performServerHandshake(socket, SESSION_OPTIONS)
     const takes = new TakesInFlight<Call>(intake, this.#auth)
     const shared = { intake, failures: this.#failures, charges: this.#charges }
-    const connection = { ...shared, takes, socket, session, address: socket.remoteAddress, streams: new Map() }
-    const stopSweeping = intake.clock.every(L.checkConnectionsMs, () => this.#resetStalled(connection))
+    const connection = {
+      ...shared,
+      takes,
+      socket,
+      session,
+      address: socket.remoteAddress,
+      streams: new Map(),
+      mustClose: false,
+    }
+    const stopSweeping = intake.clock.every(L.checkConnectionsMs, () => this.#sweep(connection))
     this.#sessions.add(session)
+    intake.memory.add(USE.gateway, CLIENT_BYTES.session)
     session.on('error', ignore).on('stream', (stream, headers) => this.#route(connection, stream, headers))
     session.setLocalWindowSize(L.windowBytes)
     session.setTimeout(L.keepAliveMs, () => session.close())
     socket.once('close', () => {
       this.#sessions.delete(session)
+      intake.memory.add(USE.gateway, -CLIENT_BYTES.session)
       stopSweeping()
       takes.close()
     })
@@ -96,7 +112,7 @@ export class RateLimitService {
 
   #route(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const { clock, memory } = this.#intake
-    const { socket, session, streams } = connection
+    const { socket, streams } = connection
     const call = new Call(connection, stream)
     const account = new MemoryAccount(memory)
     streams.set(stream, clock.monotonicMs())
@@ -112,7 +128,9 @@ export class RateLimitService {
     else if (method !== METHOD.shouldRateLimit) this.#rejectRoute(connection, stream)
     else
       try {
-        this.#port.authenticate(socket, String(headers[SECRET_HEADER]), () => clock.soon(() => session.close()))
+        this.#port.authenticate(socket, String(headers[SECRET_HEADER]), () => {
+          connection.mustClose = true
+        })
         this.#port.checkUnlocked()
         this.#read(stream, call, account, parseTimeoutMs(headers['grpc-timeout']))
       } catch (error) {
@@ -165,8 +183,9 @@ export class RateLimitService {
     this.#unknownPlans.add(detail)
   }
 
-  /** Ends the streams whose client does not finish the request, or does not read the response. */
-  #resetStalled({ streams }: Connection): void {
+  /** Also resets the streams whose client does not finish the request, or does not read the response. */
+  #sweep({ session, streams, mustClose }: Connection): void {
+    if (mustClose) session.close()
     const beforeMs = this.#intake.clock.monotonicMs() - L.requestMs - L.timeoutMsMax
     for (const [stream, sinceMs] of streams) if (sinceMs < beforeMs) reset(stream)
   }
