@@ -30,7 +30,7 @@ import { ProgressLog } from './progress-log.js'
 import type { EtcdSession } from './session.js'
 import { type SnapshotUpload, uploadSnapshot } from './snapshots.js'
 import { checkSpace, findShortage, type SpaceOptions } from './space-check.js'
-import { hasCluster, isOriginal, type Survey, type View } from './survey.js'
+import { hasCluster, isOriginal, type Survey, surveyEtcd, type View } from './survey.js'
 
 /** A server is down while it checks etcd, so it gives up after this many times `--etcd-timeout`. */
 const CHECK_TIMEOUTS = 3
@@ -46,6 +46,17 @@ export interface ImportSource extends Waiting {
   readonly store: Store
   readonly self: PeerId
 }
+
+/** The server that is imported. */
+export interface ImportOrigin {
+  readonly clusterId: string
+  readonly lastIndex: number
+}
+
+const originOf = ({ recovered: { identity, lastIndex } }: Store): ImportOrigin => ({
+  clusterId: identity.clusterId,
+  lastIndex,
+})
 
 /** A prefix in one etcd. */
 export interface EtcdLocation {
@@ -131,18 +142,48 @@ export async function reservePrefix(
   source: ImportSource & SpaceOptions,
   hasUsage: boolean,
 ): Promise<ImportTarget> {
-  const { etcd, clock, limits, telemetry } = session
-  const { identity, lastIndex } = source.store.recovered
+  const origin = originOf(source.store)
+  const { clusterId, lastIndex: importIndex } = origin
   const bytes = await measureState(session, source.store)
   const reserve: ClaimRule = async (control, etcdClusterId) => {
-    if (!isFreeFor(source.store, control)) throw takenError(session, source.store, control, NOTHING_MOVED)
+    if (!isFreeFor(origin, control)) throw takenError(session, origin, control, NOTHING_MOVED)
     const space = await checkSpace(session, { bytes, hasUsage }, source)
     if (space.outcome === 'full')
       throw new EtcdClusterError(`cannot import this server: ${space.reason}. ${NOTHING_MOVED}`)
     if (space.outcome === 'unknown')
-      telemetry.log('warn', 'cannot check that the state fits into etcd', { bytes, reason: space.reason })
-    return { layout: LAYOUT, clusterId: identity.clusterId, etcdClusterId, importIndex: lastIndex }
+      session.telemetry.log('warn', 'cannot check that the state fits into etcd', { bytes, reason: space.reason })
+    return { layout: LAYOUT, clusterId, etcdClusterId, importIndex }
   }
+  await afterSurvey(session, source, NOTHING_MOVED, () => claimPrefix(session, source, reserve))
+  return { importId: session.nonce(), ...locationOf(session), bytes }
+}
+
+/**
+ * Checks the prefix and the permissions as `reservePrefix` does, but changes nothing. Resolves with the endpoints that
+ * did not answer. Throws EtcdClusterError, and may then have closed the session.
+ */
+export function checkPrefix(session: EtcdSession, origin: ImportOrigin): Promise<readonly string[]> {
+  const advice = 'Nothing was changed'
+  return afterSurvey(session, { onWaiting: () => {} }, advice, async () => {
+    const { control } = await readConfirmed(session)
+    if (!isFreeFor(origin, control)) throw takenError(session, origin, control, advice)
+    // This deletes only if there is nothing to delete. etcd checks the permissions either way.
+    const success = session.keys.all.map((range) => ({ kind: 'delete' as const, ...range }))
+    const result = await session.transact({ compare: allAbsent(session), success })
+    if (result === null) throw stoppedError()
+    if (!result.succeeded && control.cluster === null) throw occupiedError(session)
+    return (await surveyEtcd(session)).unreachable
+  })
+}
+
+/** Runs `write` once all endpoints show the same keys. Gives up if etcd keeps denying access, or takes too long. */
+async function afterSurvey<T>(
+  session: EtcdSession,
+  source: Waiting,
+  advice: string,
+  write: () => Promise<T>,
+): Promise<T> {
+  const { etcd, clock, limits } = session
   const waitMs = CHECK_TIMEOUTS * limits.timeoutMs
   let waitingFor = `etcd at ${etcd.endpoint} did not answer`
   const onWaiting = (what: string): void => {
@@ -151,7 +192,7 @@ export async function reservePrefix(
   }
   let failure: EtcdClusterError | null = null
   const giveUp = (reason: string): void => {
-    failure ??= new EtcdClusterError(`cannot import this server: ${reason}. ${NOTHING_MOVED}`)
+    failure ??= new EtcdClusterError(`cannot import this server: ${reason}. ${advice}`)
     session.close()
   }
   const cancelTimer = clock.after(waitMs, () =>
@@ -162,14 +203,13 @@ export async function reservePrefix(
   })
   try {
     await findImported(session, { onWaiting }, () => false)
-    await claimPrefix(session, source, reserve)
+    return await write()
   } catch (error) {
     throw failure ?? error
   } finally {
     cancelTimer()
     stopPolling()
   }
-  return { importId: session.nonce(), ...locationOf(session), bytes }
 }
 
 /**
@@ -183,7 +223,8 @@ export async function importServer(
   { importId, ...target }: ImportTarget,
   advice: string,
 ): Promise<void> {
-  const { identity, lastIndex: importIndex } = source.store.recovered
+  const origin = originOf(source.store)
+  const { clusterId, lastIndex: importIndex } = origin
   const otherTargetError = (given: string): EtcdClusterError =>
     new EtcdClusterError(
       `this directory is being imported into ${describeTarget(target)}, and not into ${given}: correct --etcd and --etcd-prefix. ${advice}`,
@@ -196,9 +237,9 @@ export async function importServer(
   const leader = await claimPrefix(session, source, async (control, etcdClusterId) => {
     if (etcdClusterId !== target.etcdClusterId)
       throw otherTargetError(`etcd ${etcdClusterId} at ${session.etcd.endpoint}`)
-    if (!isOwn(control) && !isFreeFor(source.store, control)) throw takenError(session, source.store, control, advice)
+    if (!isOwn(control) && !isFreeFor(origin, control)) throw takenError(session, origin, control, advice)
     if (isOwn(control) && control.end !== null) return null
-    return { layout: LAYOUT, clusterId: identity.clusterId, etcdClusterId, importIndex, importId }
+    return { layout: LAYOUT, clusterId, etcdClusterId, importIndex, importId }
   })
   if (leader !== null) await uploadState(session, source, { leader, bytes: target.bytes })
 }
@@ -207,17 +248,17 @@ const describeTarget = ({ prefix, etcdClusterId, endpoint }: EtcdLocation): stri
   `${prefix} of etcd ${etcdClusterId} at ${endpoint}`
 
 /** Whether the prefix is empty, or only reserved for this state or an older one. */
-function isFreeFor({ recovered }: Store, { cluster }: Control): boolean {
+function isFreeFor(origin: ImportOrigin, { cluster }: Control): boolean {
   if (cluster === null) return true
   const { clusterId, importId, importIndex = Number.POSITIVE_INFINITY } = cluster
-  return clusterId === recovered.identity.clusterId && importId === undefined && importIndex <= recovered.lastIndex
+  return clusterId === origin.clusterId && importId === undefined && importIndex <= origin.lastIndex
 }
 
 /** `advice` says how to serve without etcd, which would fork the cluster if this directory is a copy. */
-function takenError({ keys }: EtcdSession, { recovered }: Store, control: Control, advice: string): EtcdClusterError {
+function takenError({ keys }: EtcdSession, origin: ImportOrigin, control: Control, advice: string): EtcdClusterError {
   const { clusterId } = control.cluster!
   const refusal = (reason: string): EtcdClusterError => new EtcdClusterError(`cannot import this server: ${reason}`)
-  if (clusterId !== recovered.identity.clusterId)
+  if (clusterId !== origin.clusterId)
     return refusal(
       `it needs an empty prefix, and etcd has cluster ${clusterId} under ${keys.prefix}. Choose another --etcd-prefix, or stop that cluster and delete its keys. ${advice}`,
     )

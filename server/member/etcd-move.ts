@@ -1,11 +1,9 @@
 /** Runs `leasehold recover etcd` against the real etcd. Loaded only by that command. */
-import { randomBytes } from 'node:crypto'
-import { EtcdSession, type MoveReport, resumeAfterMove } from '../etcd/index.js'
-import { GrpcEtcd } from '../etcd-client/index.js'
-import { EtcdError, silent } from '../ports/index.js'
+import { type MoveReport, resumeAfterMove } from '../etcd/index.js'
+import { EtcdError } from '../ports/index.js'
 import { realClock } from './clock.js'
-import { checkEtcdCredentials } from './etcd-credentials.js'
 import type { EtcdSettings } from './etcd-engine.js'
+import { openCommandSession } from './etcd-session.js'
 
 /** How long etcd has for the last requests, after the members' time is up. */
 const FINISH_MS = 10_000
@@ -16,14 +14,7 @@ export async function resumeOnMovedEtcd(
   waitMs: number,
   without: readonly string[],
 ): Promise<MoveReport> {
-  await checkEtcdCredentials(settings, realClock.wallMs())
-  const session = new EtcdSession({
-    etcd: new GrpcEtcd(settings),
-    prefix: settings.prefix,
-    clock: realClock,
-    random: { next: Math.random, bytes: randomBytes },
-    telemetry: silent,
-  })
+  const session = await openCommandSession(settings)
   // This timer also keeps the process alive, which the clock's timers do not.
   const tick = setInterval(() => realClock.monotonicMs() >= deadlineMs && session.close(), 100)
   const deadlineMs = realClock.monotonicMs() + waitMs + FINISH_MS

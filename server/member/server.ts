@@ -114,12 +114,9 @@ export class ListenError extends Error {
  * EtcdClusterError.
  */
 export async function startServer(config: ServerConfig): Promise<RunningServer> {
-  const open: (() => Promise<void>)[] = []
-  const closeAll = async () => {
-    for (let close = open.pop(); close !== undefined; close = open.pop()) await close()
-  }
+  const { onClose, closeAll } = cleanups()
   try {
-    const opened = await openComponents(config, (close) => void open.push(close))
+    const opened = await openComponents(config, onClose)
     let closing: Promise<void> | null = null
     const close = () => {
       closing ??= closeAll()
@@ -129,6 +126,35 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
   } catch (error) {
     await closeAll().catch(() => undefined)
     throw error
+  }
+}
+
+/** Reads and checks the certificates and keys, as a start would. Throws TlsFileError. */
+export async function checkCredentialFiles(config: ServerConfig): Promise<void> {
+  const { onClose, closeAll } = cleanups()
+  const budgets = heapBudgets(oldGenerationBytes())
+  try {
+    await loadPorts(config, budgets, onClose)
+    await loadAuthConfig(config, jwtCacheBytes(budgets), config.telemetry, onClose)
+  } finally {
+    await closeAll()
+  }
+}
+
+/** Opens the peer port, and closes it again. Throws ListenError. */
+export async function checkPeerPort(config: ServerConfig): Promise<void> {
+  const { peerListener } = await openPeerListener(config, null)
+  await peerListener?.close()
+}
+
+/** `closeAll` runs the registered functions in reverse order. */
+function cleanups(): { readonly onClose: OnClose; closeAll(): Promise<void> } {
+  const open: (() => Promise<void>)[] = []
+  return {
+    onClose: (close) => void open.push(close),
+    async closeAll() {
+      for (let close = open.pop(); close !== undefined; close = open.pop()) await close()
+    },
   }
 }
 

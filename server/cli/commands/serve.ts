@@ -4,7 +4,7 @@ import closeWithGrace from 'close-with-grace'
 import { GATEWAY_LIMITS } from '../../gateway/limits.js'
 import type { ServerTelemetry } from '../../http/index.js'
 import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
-import type { RunningServer } from '../../member/server.js'
+import type { RunningServer, ServerConfig } from '../../member/server.js'
 import { parseAddress } from '../../peers/index.js'
 import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
@@ -76,6 +76,10 @@ const flags = {
     help: 'how long the leader may be silent before the others replace it, from 150ms to 2s (default: 300ms)',
   },
   ...etcdFlags,
+  'dry-run': {
+    type: 'boolean',
+    help: 'with --etcd-import: check the settings, the running server and etcd, change nothing, and exit',
+  },
   insecure: {
     type: 'boolean',
     env: 'LEASEHOLD_INSECURE',
@@ -166,13 +170,16 @@ export const serve = command({
     ...validateEtcdSettings(settings),
     ...validateGatewaySettings(settings),
     ...validatePeering(settings),
+    ...(settings['dry-run'] && !settings['etcd-import'] ? ['--dry-run needs --etcd-import'] : []),
   ],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
     'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed that it is not ready.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
+    'A dry run reaches the running server as other commands do, with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE.',
   ],
   async run({ settings, io }) {
+    if (settings['dry-run']) return dryRun(settings, io)
     process.stdout.on('error', () => undefined)
     // `dev` starts members with an IPC channel. Stop when it closes, so that the member does not outlive `dev`.
     process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'))
@@ -219,41 +226,57 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
   const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageError } = await import('../../storage/index.js')
   const { TlsFileError } = await import('../../tls/index.js')
-  const electionTimeout = settings['election-timeout']
   try {
-    return await startServer({
-      memberId: settings.name,
-      dataPath: settings.data,
-      address: parseAddress(settings.listen),
-      peering: parsePeering(settings),
-      ...toEtcdSettings(settings),
-      ...toTlsOptions(settings),
-      ...toGatewayConfig(settings),
-      ...(await toAuthOptions(settings)),
-      insecure: settings.insecure,
-      mayBootstrap: settings.bootstrap !== 'never',
-      autoReplace: settings['auto-replace'],
-      console: !settings['no-console'],
-      displayName: settings['display-name'],
-      version: version(),
-      telemetry,
-      fatal,
-      ...(settings.advertise !== undefined && { advertise: settings.advertise }),
-      ...(electionTimeout !== undefined && { electionTimeoutMs: parseDuration(electionTimeout) }),
-      ...(settings['audit-age'] !== undefined && { auditAgeMs: historyAgeMs(settings['audit-age'], telemetry) }),
-      ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
-      ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
-      ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
-      ...(settings['usage-bytes'] !== undefined && { usageBytesMax: settings['usage-bytes'] }),
-      ...(settings['hold-format'] !== undefined && { holdFormat: settings['hold-format'] }),
-      ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
-    })
+    return await startServer(await toServerConfig(settings, telemetry, fatal))
   } catch (error) {
     if (error instanceof PeeringError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     if (isEtcdClusterError(error)) throw new CliError(EXIT.rejected, (error as Error).message)
     if (error instanceof ListenError || error instanceof TlsFileError) throw new CliError(EXIT.rejected, error.message)
     if (error instanceof StorageError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     throw error
+  }
+}
+
+/** Standard output has the results, so the log goes to standard error. */
+async function dryRun(settings: ServeSettings, io: Io): Promise<void> {
+  const { checkImport } = await import('./import-dry-run.js')
+  const telemetry = await createTelemetry({ ...settings, 'log-level': 'warn' }, { ...io, out: io.err })
+  const config = await toServerConfig(settings, telemetry, (error) => fail(error, telemetry, io))
+  await checkImport(config, io)
+}
+
+async function toServerConfig(
+  settings: ServeSettings,
+  telemetry: ServerTelemetry,
+  fatal: (error: unknown) => never,
+): Promise<ServerConfig> {
+  const electionTimeout = settings['election-timeout']
+  return {
+    memberId: settings.name,
+    dataPath: settings.data,
+    address: parseAddress(settings.listen),
+    peering: parsePeering(settings),
+    ...toEtcdSettings(settings),
+    ...toTlsOptions(settings),
+    ...toGatewayConfig(settings),
+    ...(await toAuthOptions(settings)),
+    insecure: settings.insecure,
+    mayBootstrap: settings.bootstrap !== 'never',
+    autoReplace: settings['auto-replace'],
+    console: !settings['no-console'],
+    displayName: settings['display-name'],
+    version: version(),
+    telemetry,
+    fatal,
+    ...(settings.advertise !== undefined && { advertise: settings.advertise }),
+    ...(electionTimeout !== undefined && { electionTimeoutMs: parseDuration(electionTimeout) }),
+    ...(settings['audit-age'] !== undefined && { auditAgeMs: historyAgeMs(settings['audit-age'], telemetry) }),
+    ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
+    ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
+    ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
+    ...(settings['usage-bytes'] !== undefined && { usageBytesMax: settings['usage-bytes'] }),
+    ...(settings['hold-format'] !== undefined && { holdFormat: settings['hold-format'] }),
+    ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
   }
 }
 

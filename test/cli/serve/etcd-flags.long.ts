@@ -42,6 +42,7 @@ t.test('--etcd-import is off by default, and needs --etcd', async (t) => {
   t.equal(etcdOf(['--etcd', 'a:1'])?.mayImport, undefined)
   t.equal(etcdOf(['--etcd', 'a:1'], { LEASEHOLD_ETCD_IMPORT: 'true' })?.mayImport, true)
   t.match(problems('--etcd-import'), /^--etcd-import needs --etcd/)
+  t.equal(problems('--etcd', 'a:1', '--dry-run'), '--dry-run needs --etcd-import')
 })
 
 t.test('--etcd rejects other values, and never echoes a password', async (t) => {

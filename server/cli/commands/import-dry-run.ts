@@ -1,0 +1,138 @@
+/**
+ * `leasehold serve --etcd-import --dry-run`: checks what could fail the import, while the server still serves. It changes
+ * neither the directory nor etcd, and goes on after a failed check, so that one run shows every problem.
+ */
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { ETCD_IMPORT_FORMAT } from '@leasehold/protocol'
+import { checkPrefix, checkSpace, type EtcdSession, mib } from '../../etcd/index.js'
+import { openCommandSession } from '../../member/etcd-session.js'
+import { checkCredentialFiles, checkPeerPort, type ServerConfig } from '../../member/server.js'
+import { formatAddress, isWildcard } from '../../peers/index.js'
+import { OWNER_FILE } from '../../storage/index.js'
+import type { HttpClient } from '../api/http-client.js'
+import { type clientFlags, connect } from '../flags/client.js'
+import { CliError, EXIT, type Io, type Settings } from '../framework/command.js'
+import { resolveSettings } from '../framework/settings.js'
+import { printable } from '../io/output.js'
+import type { ClusterBody } from './cluster.js'
+import { status } from './status.js'
+
+/** The errors that an operator can resolve. Any other is a bug. */
+const EXPECTED_ERRORS = ['CliError', 'TlsFileError', 'ListenError', 'EtcdClusterError']
+
+type Finding = readonly [verdict: 'ok' | 'warning' | 'skipped' | 'FAILED', detail: string]
+
+/** How long the server may take to send its metrics. */
+const METRICS_MS = 10_000
+
+/** Prints a line for each check. Throws CliError if any fails. */
+export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
+  let failures = 0
+  const check = async (name: string, run: () => Promise<Finding>): Promise<boolean> => {
+    const [verdict, detail] = await run().catch((error: Error): Finding => {
+      if (!EXPECTED_ERRORS.includes(error.name)) throw error
+      return ['FAILED', error.message]
+    })
+    await io.out(`${verdict.padEnd(9)}${name.padEnd(14)}${printable(detail)}\n`)
+    if (verdict === 'FAILED') failures++
+    return verdict === 'ok' || verdict === 'warning'
+  }
+  const { http, url } = connectToServer(config, io)
+  const found: { cluster?: ClusterBody; session?: EtcdSession } = {}
+  // The timers of the session with etcd do not keep the process alive.
+  const keepAlive = setInterval(() => {}, 1_000)
+  try {
+    await check('certificates', async () => {
+      await checkCredentialFiles(config)
+      return ['ok', 'all certificate, key and password files in the settings are usable']
+    })
+    await check('directory', () => checkDirectory(config))
+    await check('server', async () => {
+      found.cluster = (await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })).body
+      return checkServer(config, found.cluster, url)
+    })
+    const { cluster } = found
+    await check('peer port', () => checkPort(config, cluster))
+    const isUsable = await check('etcd', async () => {
+      if (cluster?.engine === 'etcd') return ['skipped', 'the import is done']
+      found.session = await openCommandSession(config.etcd!)
+      return checkEtcd(found.session, cluster)
+    })
+    await check('space', async () => {
+      if (!isUsable) return ['skipped', 'this check needs etcd']
+      if (cluster === undefined) return ['skipped', 'this check needs the running server']
+      return checkEtcdSpace(found.session!, http, config)
+    })
+  } finally {
+    found.session?.close()
+    clearInterval(keepAlive)
+  }
+  if (failures > 0)
+    throw new CliError(EXIT.rejected, `the import would fail: fix the ${failures === 1 ? 'problem' : 'problems'} above`)
+  await io.out('To import, stop the server, and start it with these settings, without --dry-run.\n')
+}
+
+/** Uses the variables that other commands read. Without LEASEHOLD_URL, the server is expected where it will serve. */
+function connectToServer({ address, advertise, tls }: ServerConfig, io: Io): { http: HttpClient; url: string } {
+  const local = formatAddress(isWildcard(address) ? { ...address, host: 'localhost' } : address)
+  const url = io.env.LEASEHOLD_URL || advertise || `${tls === undefined ? 'http' : 'https'}://${local}`
+  const { settings } = resolveSettings(status, ['--url', url], io.env)
+  return { http: connect(settings as Settings<typeof clientFlags>, io), url }
+}
+
+/** With a wrong `--data`, the member would wait for an import that never comes. */
+async function checkDirectory({ dataPath }: ServerConfig): Promise<Finding> {
+  const code = await stat(join(dataPath, OWNER_FILE)).then(
+    () => null,
+    (error: NodeJS.ErrnoException) => error.code,
+  )
+  if (code === null) return ['ok', `${dataPath} is a server's data directory`]
+  if (code === 'EACCES') return ['FAILED', `cannot read ${dataPath}: run this command as the server's user`]
+  return ['FAILED', `no server is running on ${dataPath}: set --data to the directory of the server to import`]
+}
+
+function checkServer({ memberId }: ServerConfig, cluster: ClusterBody, url: string): Finding {
+  const { clusterId, engine, format, members } = cluster
+  const names = members.map(({ id }) => id)
+  const others = names.filter((name) => name !== memberId).join(', ')
+  if (engine === 'etcd') return ['FAILED', `the cluster at ${url} already runs on etcd`]
+  if (!names.includes(memberId))
+    return ['FAILED', `the cluster at ${url} has ${others}, but not ${memberId}: correct --name or LEASEHOLD_URL`]
+  if (others !== '')
+    return ['FAILED', `${memberId} must be the only member: remove ${others} with "leasehold cluster remove NAME"`]
+  if (format < ETCD_IMPORT_FORMAT)
+    return ['FAILED', `its data format is too old: first run this version without --etcd and without --hold-format`]
+  return ['ok', `${memberId} is the only member of cluster ${clusterId}`]
+}
+
+async function checkPort(config: ServerConfig, cluster: ClusterBody | undefined): Promise<Finding> {
+  const { advertised } = config.peering!
+  // A server that had other Raft members still listens there.
+  if (!cluster?.members.some(({ peerUrl }) => peerUrl === advertised)) await checkPeerPort(config)
+  return ['ok', `the other members will connect to ${advertised}`]
+}
+
+/** Without the server, only an empty prefix passes. */
+async function checkEtcd(session: EtcdSession, cluster: ClusterBody | undefined): Promise<Finding> {
+  const origin = { clusterId: cluster?.clusterId ?? '', lastIndex: cluster?.commitIndex ?? 0 }
+  const unreachable = await checkPrefix(session, origin)
+  const detail = `${session.keys.prefix} is free and writable`
+  if (unreachable.length === 0) return ['ok', detail]
+  return ['warning', `${detail}, but ${unreachable.join(', ')} did not answer: check that node, and --etcd`]
+}
+
+/** The state's size in memory is an upper bound for that of its snapshot. */
+async function checkEtcdSpace(session: EtcdSession, http: HttpClient, { etcd }: ServerConfig): Promise<Finding> {
+  const gauges = new Map<string, number>()
+  for await (const line of http.lines('/metrics', {}, METRICS_MS)) {
+    const [, name, value] = /^leasehold_(state_bytes|usage_bytes) (\S+)$/.exec(line) ?? []
+    if (name !== undefined) gauges.set(name, Number(value))
+  }
+  const [stateBytes, usageBytes] = [gauges.get('state_bytes'), gauges.get('usage_bytes') ?? 0]
+  if (stateBytes === undefined) return ['warning', "the server's metrics lack the size of its state"]
+  const space = await checkSpace(session, { bytes: stateBytes + usageBytes, hasUsage: usageBytes > 0 }, etcd)
+  if (space.outcome === 'fits')
+    return ['ok', `etcd has room for the state, which takes about ${mib(stateBytes + usageBytes)} in memory`]
+  return [space.outcome === 'full' ? 'FAILED' : 'warning', space.reason]
+}

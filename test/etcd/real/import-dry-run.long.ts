@@ -1,0 +1,102 @@
+/** `serve --etcd-import --dry-run`, beside a running server and against a real etcd with authentication. */
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { type AddressInfo, createServer } from 'node:net'
+import { join } from 'node:path'
+import { freePorts } from '#bench/system/ports.js'
+import t from '#tap'
+import { inProcess } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
+import { enableAuth, etcdctl, loginAs, MIB, startEtcd, USER, WITH_ETCD } from './deployment.js'
+
+const AS_ROOT = ['--user', 'root:root']
+const ALL_OK = { certificates: 'ok', directory: 'ok', server: 'ok', 'peer port': 'ok', etcd: 'ok', space: 'ok' }
+
+t.test('a dry run', WITH_ETCD, async (t) => {
+  const etcd = await startEtcd(t, { flags: ['--bcrypt-cost', '4'] })
+  await enableAuth(etcd)
+  const login = ['--etcd-user', USER, '--etcd-password-file', loginAs(etcd, USER).passwordFile]
+  const flags = ['--etcd', etcd.endpoints.join(), ...login, '--etcd-timeout', '10s', '--etcd-import']
+  const cluster = new ProcessCluster(t)
+  await cluster.plan('n1')
+  cluster.startAlone('n1')
+  await cluster.settled('n1')
+  const url = ['--url', cluster.url('n1')]
+  await inProcess(['lease', 'acquire', 'kept', '--holder', 'a', '--ttl', '1h', ...url])
+  const own = ['--name', 'n1', '--data', cluster.data('n1'), '--listen', new URL(cluster.url('n1')).host]
+  const revision = async (): Promise<number> =>
+    JSON.parse(await etcdctl(etcd, ...AS_ROOT, 'get', 'none', '-w', 'json')).header.revision
+
+  /** Asserts the exit code, and the verdicts that are not `ok`. Later flags override the correct ones. */
+  async function dryRun(more: string[], verdicts: object, detail: RegExp, env = {}): Promise<void> {
+    const before = await revision()
+    const { code, out } = await inProcess(['serve', ...own, ...flags, '--dry-run', ...more], env)
+    const lines = [...out.matchAll(/^(\w+) {2,}(\w+(?: \w+)?) {2,}/gm)].map(([, verdict, name]) => [name, verdict])
+    t.same(Object.fromEntries(lines), { ...ALL_OK, ...verdicts }, more.join(' '), { out })
+    t.match(out, detail)
+    t.equal(code, Object.values(verdicts).includes('FAILED') ? 1 : 0)
+    t.equal(await revision(), before, 'etcd is unchanged')
+  }
+  const etcdFails = { etcd: 'FAILED', space: 'skipped' }
+  const [unused] = await freePorts(1)
+
+  await dryRun([], {}, /n1 is the only member of cluster \w+\n.*without --dry-run/s)
+  await dryRun(['--data', cluster.data('other')], { directory: 'FAILED' }, /no server is running on .*other/)
+  await dryRun(['--name', 'n2'], { server: 'FAILED' }, /has n1, but not n2/)
+  await dryRun([], { server: 'FAILED', space: 'skipped' }, /FAILED +server .*127\.0\.0\.1/, {
+    LEASEHOLD_URL: `http://127.0.0.1:${unused}`,
+  })
+  const missing = join(cluster.folder, 'missing.pem')
+  await dryRun(
+    ['--peer-tls-cert', missing, '--peer-tls-key', missing, '--peer-tls-ca', missing],
+    { certificates: 'FAILED' },
+    /missing\.pem/,
+  )
+
+  const squatter = createServer().listen(0, '127.0.0.1')
+  t.teardown(() => void squatter.close())
+  await once(squatter, 'listening')
+  const taken = `127.0.0.1:${(squatter.address() as AddressInfo).port}`
+  await dryRun(['--peer-listen', taken], { 'peer port': 'FAILED' }, /is in use.*--peer-listen/)
+
+  const wrong = join(cluster.folder, 'wrong.password')
+  writeFileSync(wrong, 'wrong')
+  await dryRun(['--etcd-password-file', wrong], etcdFails, /rejected the credentials/)
+  await etcdctl(etcd, ...AS_ROOT, 'role', 'grant-permission', USER, '--prefix', 'read', '/read-only/')
+  await dryRun(['--etcd-prefix', '/read-only/'], etcdFails, /denied/)
+  await etcdctl(etcd, ...AS_ROOT, 'put', '/leasehold/used/log/theirs', 'value')
+  await dryRun(['--etcd-prefix', '/leasehold/used/'], etcdFails, /belong to no Leasehold cluster/)
+  await dryRun(['--etcd', `${etcd.endpoints[0]},127.0.0.1:${unused}`], { etcd: 'warning' }, /did not answer/)
+  await dryRun(['--etcd', `127.0.0.1:${unused}`, '--etcd-timeout', '600ms'], etcdFails, /no write to etcd succeeded/)
+
+  const small = ['--etcd-quota-bytes', String(MIB)]
+  await dryRun(small, {}, /etcd has room/)
+  for (let at = 0; at < 300; at++)
+    await inProcess(['lease', 'acquire', `large-${at}`, '--ttl', '1h', '--meta', 'x'.repeat(1_000), ...url])
+  await dryRun(small, { space: 'FAILED' }, /snapshots of the state need/)
+
+  await cluster.kill('n1', 'SIGTERM')
+  cluster.startAlone('n1', ...flags)
+  await cluster.settled('n1')
+  t.match((await inProcess(['lease', 'get', 'kept', ...url])).out, /^state +held$/m, 'the import then works')
+  const { code, out } = await inProcess(['serve', ...own, ...flags, '--dry-run'])
+  t.equal(code, 1)
+  t.match(out, /^FAILED +server .* already runs on etcd$/m)
+  t.notMatch(out, /outdated copy/)
+})
+
+t.test('a dry run needs a sole member, in a format that can be imported', WITH_ETCD, async (t) => {
+  const etcd = await startEtcd(t)
+  const cluster = new ProcessCluster(t, { flags: ['--hold-format', '5'] })
+  const leader = await cluster.serve('n1', 'n2')
+  const other = leader === 'n1' ? 'n2' : 'n1'
+  const own = ['--name', leader, '--data', cluster.data(leader), '--listen', new URL(cluster.url(leader)).host]
+  const dryRun = async (): Promise<string> =>
+    (await inProcess(['serve', ...own, '--etcd', etcd.endpoints.join(), '--etcd-import', '--dry-run'])).out
+
+  const out = await dryRun()
+  t.match(out, new RegExp(`^FAILED +server +${leader} must be the only member: remove ${other} `, 'm'))
+  t.match(out, /^ok +peer port/m, 'the server may keep the peer port that it has')
+  await cluster.change(leader, 'remove', other)
+  t.match(await dryRun(), /^FAILED +server +its data format is too old/m)
+})
