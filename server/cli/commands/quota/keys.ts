@@ -8,8 +8,8 @@ import { type CliError, type Command, command, type Io } from '../../framework/c
 import { counted, formatDuration, jsonLine, keyText, table } from '../../io/output.js'
 import { isKnownTimeZone, zoneOffsetOf } from '../../io/zoned-time.js'
 import { explainOlderServer } from './allowances.js'
-import { findDeniedPlan, readKeyActivity, tryGet } from './denied-plan.js'
 import { balanceText, keyPath, limitsTable, quotaPath } from './format.js'
+import { findNamedPlan, readKeyActivity, tryGet } from './named-plan.js'
 import { jsonWithWaiting, waitingText, warnOfUnreported } from './takes.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
@@ -54,15 +54,15 @@ async function planNote(
 }
 
 /**
- * Reads a key under the plan that its last denied take named. Returns null if there is none, after a warning if the
+ * Reads a key under the plan that its takes name. Returns null if there is none, after a warning if the
  * default limit may then be the wrong one.
  */
-async function readUnderDeniedPlan(http: HttpClient, name: string, key: string, io: Io) {
-  const found = await findDeniedPlan(http, name, key)
+async function readUnderNamedPlan(http: HttpClient, name: string, key: string, io: Io) {
+  const found = await findNamedPlan(http, name, key)
   if (found === null) return null
-  const { plan } = found
+  const { plan, by } = found
   const body = plan && (await tryGet<Body<'KeyState'>>(http, keyPath(name, key, `?${new URLSearchParams({ plan })}`)))
-  if (body) return { body, note: ` under plan ${plan}, which its last denied take named` }
+  if (body) return { body, note: ` under plan ${plan}, which its ${by} named` }
   io.err('assuming the default limit; if takes of this key name a plan, use "quota key" with --under-plan\n')
   return null
 }
@@ -117,7 +117,7 @@ const key = command({
       '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
     }),
   notes: [
-    'A key without an assigned plan is shown under the plan that its last denied take named, except with --json.',
+    'A key without an assigned plan is shown under the plan that its takes last named, except with --json.',
     'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
     'The month after it ends on the next anchor day, however soon. For a new subscription, use "quota subscribe".',
   ],
@@ -141,8 +141,8 @@ const key = command({
     warnOfUnreported(top ?? {}, io)
     if (settings.json) return io.out(jsonWithWaiting(response, waiting))
     const hasPlan = (response.body.plan ?? selected) !== undefined
-    const denied = hasPlan ? null : await readUnderDeniedPlan(http, name, key, io)
-    const { body, note } = denied ?? {
+    const named = hasPlan ? null : await readUnderNamedPlan(http, name, key, io)
+    const { body, note } = named ?? {
       body: response.body,
       note: await planNote(http, name, response.body.plan, selected),
     }
@@ -201,9 +201,9 @@ const grant = command({
       .catch(explainOlderServer)
     const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
     if (settings.json) return io.out(jsonLine(response))
-    const denied = plan === undefined ? await readUnderDeniedPlan(http, name, key, io) : null
-    io.out(changedText(what, denied ?? response, io))
-    if (!takesBack) warnOfExcess(denied ?? response, io)
+    const named = plan === undefined ? await readUnderNamedPlan(http, name, key, io) : null
+    io.out(changedText(what, named ?? response, io))
+    if (!takesBack) warnOfExcess(named ?? response, io)
   },
 })
 
@@ -231,9 +231,9 @@ const reset = command({
     const http = connect(settings, io)
     const response = await http.request<Body<'KeyChanged'>>({ method: 'POST', path })
     if (settings.json) return io.out(jsonLine(response))
-    const denied = await readUnderDeniedPlan(http, name, key, io)
+    const named = await readUnderNamedPlan(http, name, key, io)
     const part = only === undefined ? '' : only === 'rates' ? 'the rates of ' : `the allowance per ${only} of `
-    io.out(changedText(`reset ${part}${keyText(key)}`, denied ?? response, io, only))
+    io.out(changedText(`reset ${part}${keyText(key)}`, named ?? response, io, only))
     if (only === 'rates') return
     const { usage = [] } = (await tryGet<Body<'KeyState'>>(http, keyPath(name, key))) ?? {}
     for (const { per, cleared } of usage)

@@ -9,7 +9,6 @@ import { failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command, type Io } from '../../framework/command.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
-import { tryGet } from './denied-plan.js'
 import {
   allowancesText,
   describeQuota,
@@ -20,6 +19,7 @@ import {
   ratesText,
   timeZoneOf,
 } from './format.js'
+import { tryGet } from './named-plan.js'
 import {
   jsonWithWaiting,
   listThrottling,
