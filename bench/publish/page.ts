@@ -1,4 +1,4 @@
-/** Renders the generated regions of the performance page and the README, and the charts. To add a table, add an entry to REGIONS. */
+/** Renders the generated regions of the performance page and the two READMEs, and the charts. To add a table, add an entry to REGIONS. */
 import { etcd } from '../competitors/etcd.js'
 import { isLeasehold, leaseholdCluster, leaseholdOnEtcd } from '../competitors/leasehold.js'
 import { zookeeper } from '../competitors/zookeeper.js'
@@ -9,7 +9,7 @@ import { renderSvg } from '../report/svg-chart.js'
 import { GOODPUT_CHART } from '../scenarios/overload-charts.js'
 import { FIXED_RATE_PER_S } from '../scenarios/peers.js'
 import { QUOTA_PAIR } from '../scenarios/quota.js'
-import { allowancesTable, cpuTable, librariesTable, lockRatiosTable } from './ratio-tables.js'
+import { allowancesTable, cpuTable, librariesTable, lockRatiosTable, summaryTable } from './ratio-tables.js'
 import { problemsOf } from './refusals.js'
 import { figureOf, findingOf, hasFigure, type Results, scenarioOf } from './results.js'
 import { scalingTable } from './scaling-table.js'
@@ -143,16 +143,25 @@ const follower: Region = (cell) =>
     ]),
   )
 
-const gateway: Region = (cell, results) =>
-  `A check costs the leader ${cell('gateway', 'CPU time per check, leader')} µs of CPU, ${formatRatio(findingOf(results, 'gateway', 'check / bare'))} ` +
-  `the ${cell('gateway', 'CPU time per request, bare node:http')} µs of a bare \`node:http\` server that answers 204.\n\n` +
-  markdownTable(
-    ['Latency added behind nginx, one request in flight', 'p50/p99 ms'],
-    ROLES.map(([role, where]) => [where, latency(cell, 'gateway', `added by a check, ${role}`)]),
+/** The soak's copy of Envoy is optional, and so are its rows. */
+const PROXY_STEPS = Object.entries({ nginx: 'a check', Envoy: 'ShouldRateLimit' })
+
+const gateway: Region = (cell, results) => {
+  const ratio = (name: string): string => formatRatio(findingOf(results, 'gateway', name))
+  const rows = PROXY_STEPS.filter(([, step]) => hasFigure(results, 'gateway', `added by ${step}, leader, p50`)).map(
+    ([proxy, step]) => [proxy, ...ROLES.map(([role]) => latency(cell, 'gateway', `added by ${step}, ${role}`))],
   )
+  return [
+    `A check costs the leader ${cell('gateway', 'CPU time per check, leader')} µs of CPU, ${ratio('check / bare')} ` +
+      `the ${cell('gateway', 'CPU time per request, bare node:http')} µs of a bare \`node:http\` server that answers 204.`,
+    `A call from Envoy costs ${cell('gateway', 'CPU time per ShouldRateLimit, leader')} µs, ${ratio('ShouldRateLimit / check')} a check.`,
+    '',
+    markdownTable(['Added latency with one request in flight, p50/p99 ms', ...ROLES.map(([, where]) => where)], rows),
+  ].join('\n')
+}
 
 /** The README's table. */
-const summary: Region = (_, results) => [...warning(results), librariesTable(results)].join('\n')
+const summary: Region = (_, results) => [...warning(results), summaryTable(results)].join('\n')
 
 const rateLimits: Region = (cell, results) => {
   const decisions = (label: string): string =>
@@ -187,20 +196,12 @@ const REGIONS: Readonly<Record<string, Region>> = {
   gateway,
 }
 
-/** The regions of the performance page that `--scaling` writes. */
-const SCALING_REGIONS: typeof REGIONS = { scaling }
-
 const REGION = /^(<!-- generated: (\S+) -->\n)[\s\S]*?^(<!-- end generated -->)/gm
 
-/** Replaces the contents of each region. Throws unless the page has exactly the given regions, apart from those to keep. */
-export function replaceRegions(
-  page: string,
-  contents: ReadonlyMap<string, string>,
-  keep: readonly string[] = [],
-): string {
+/** Replaces the contents of each region. Throws unless the page has exactly the given regions. */
+export function replaceRegions(page: string, contents: ReadonlyMap<string, string>): string {
   const unused = new Set(contents.keys())
-  const replaced = page.replace(REGION, (region, start: string, name: string, end: string) => {
-    if (keep.includes(name)) return region
+  const replaced = page.replace(REGION, (_, start: string, name: string, end: string) => {
     if (!unused.delete(name)) throw new Error(`the page has an unknown or repeated region "${name}"`)
     return `${start}${contents.get(name)}\n${end}`
   })
@@ -208,14 +209,14 @@ export function replaceRegions(
   return replaced
 }
 
-function render(page: string, regions: typeof REGIONS, results: Results, keep: typeof REGIONS = {}): string {
+function render(page: string, regions: typeof REGIONS, results: Results): string {
   const cell: Cell = (scenario, figure) => formatNumber(figureOf(results, scenario, figure))
   const contents = new Map(Object.entries(regions).map(([name, region]) => [name, region(cell, results)]))
-  return replaceRegions(page, contents, Object.keys(keep))
+  return replaceRegions(page, contents)
 }
 
-export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results, SCALING_REGIONS)
-export const renderScaling = (page: string, results: Results): string => render(page, SCALING_REGIONS, results, REGIONS)
+export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results)
+export const renderScaling = (page: string, results: Results): string => render(page, { scaling }, results)
 export const renderReadme = (page: string, results: Results): string => render(page, { summary }, results)
 
 /** Returns the SVG charts by file name. */

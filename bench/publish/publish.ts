@@ -25,6 +25,7 @@ import { type Results, readReport } from './results.js'
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PAGE = join(ROOT, 'docs/concepts/performance.md')
 const README = join(ROOT, 'README.md')
+const BENCH_README = join(ROOT, 'bench/README.md')
 const IMAGES = join(ROOT, 'docs/images')
 /** Ignored by git. */
 const RESULTS = join(ROOT, 'bench/results')
@@ -61,7 +62,7 @@ const SCALING: Publication = {
   plan: SCALING_PLAN,
   competitors: [etcd],
   needsNginx: false,
-  render: async (results) => new Map([[PAGE, renderScaling(await readFile(PAGE, 'utf8'), results)]]),
+  render: async (results) => new Map([[BENCH_README, renderScaling(await readFile(BENCH_README, 'utf8'), results)]]),
 }
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)

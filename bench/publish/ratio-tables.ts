@@ -1,10 +1,10 @@
-/** Renders the tables that compare services: libraries, CPU time, locks on the wire, and allowances. */
+/** Renders the tables that compare services: the README's, libraries, CPU time, locks on the wire, and allowances. */
 import { CLIENT, PAIR } from '../libraries/names.js'
 import { type Pair, ratioName } from '../load/side-by-side.js'
 import { formatNumber, formatRatio, markdownTable, type Report } from '../report/report.js'
 import { ALLOWANCE_PAIRS, ALLOWANCE_SERVICES, ALLOWANCE_TAKES } from '../scenarios/allowance.js'
-import { LOCK_PAIRS } from '../scenarios/peers.js'
-import { figureOf, findingOf, hasFigure } from './results.js'
+import { LOCK_PAIRS, ON_ETCD_PAIR, ON_RAFT_PAIR } from '../scenarios/peers.js'
+import { figureOf, findingOf } from './results.js'
 
 /** Formats the figures of one scenario. */
 function cellsOf(report: Report, scenario: string) {
@@ -17,13 +17,31 @@ function cellsOf(report: Report, scenario: string) {
   }
 }
 
+/** Replicated locks are compared with etcd itself, because its Node.js library writes three times in a cycle. */
+export function summaryTable(report: Report): string {
+  const row = (scenario: string, busy: string, lone: string) => (what: string, other: string, pair: Pair) => {
+    const { both, ratio } = cellsOf(report, scenario)
+    return [what, other, both(pair, busy), ratio(pair, busy), both(pair, lone)]
+  }
+  const onWire = row('peers', 'cycles, 64 in flight', 'cycles, 1 in flight, p50')
+  const library = row('libraries', 'busy', 'lone, p50')
+  return markdownTable(
+    ['Leasehold', 'Compared with', 'Per second', 'Ratio (range)', 'One at a time, ms'],
+    [
+      onWire('Locks on three members', 'three etcd nodes', ON_RAFT_PAIR),
+      onWire('Locks on three members on etcd', 'three etcd nodes', ON_ETCD_PAIR),
+      library('Locks from Node.js', '`redlock`', PAIR.redlock),
+      library('Rate limits from Node.js', '`rate-limiter-flexible`', PAIR.admit),
+      library('Locks from Python', "`redis-py`'s lock", PAIR.pythonLock),
+      library('Rate limits from Python', 'a `redis-py` script', PAIR.pythonTake),
+    ],
+  )
+}
+
 export function librariesTable(report: Report): string {
   const { value, both, ratio } = cellsOf(report, 'libraries')
   const pairs = [PAIR.onRaft, PAIR.onEtcd, PAIR.redlock, PAIR.admit, PAIR.pythonLock, PAIR.pythonTake]
-  // Results that were saved without the asyncio loads still render.
-  const asyncio = hasFigure(report, 'libraries', `${CLIENT.asyncioLock}: busy`)
-    ? [PAIR.asyncioLock, PAIR.asyncioTake]
-    : []
+  const asyncio = [PAIR.asyncioLock, PAIR.asyncioTake]
   return markdownTable(
     ['Leasehold / other', 'Per second', 'Throughput ratio (range)', 'One at a time, ms'],
     [

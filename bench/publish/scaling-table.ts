@@ -1,6 +1,6 @@
-/** Renders the performance page's table of the `scale` scenario, which is published from a run of its own. */
+/** Renders the table of the `scale` scenario, which is published from a run of its own. */
 import { memberFigure } from '../measure/scaling.js'
-import { type Finding, formatNumber, markdownTable } from '../report/report.js'
+import { formatNumber, markdownTable } from '../report/report.js'
 import { CLUSTER_COUNTS, HTTP_LOADS, MEMBER_COUNTS, rowName, SESSION_LOADS } from '../scenarios/scale.js'
 import { figureOf, type Results, scenarioOf } from './results.js'
 
@@ -8,12 +8,16 @@ interface Row {
   readonly name: string
   /** In all of its clusters. */
   readonly members: number
+  /** The row that its ratio is divided by. */
+  readonly baseline: string
 }
 
-const ROWS: readonly Row[] = [
-  ...SESSION_LOADS.flatMap((load) => CLUSTER_COUNTS.map((n) => ({ name: rowName(load, n, 'cluster'), members: n }))),
-  ...HTTP_LOADS.flatMap((load) => MEMBER_COUNTS.map((n) => ({ name: rowName(load, n, 'member'), members: n }))),
-]
+const rowsOf = (loads: readonly string[], counts: readonly number[], of: 'cluster' | 'member'): Row[] =>
+  loads.flatMap((load) =>
+    counts.map((n) => ({ name: rowName(load, n, of), members: n, baseline: rowName(load, 1, of) })),
+  )
+
+const ROWS = [...rowsOf(SESSION_LOADS, CLUSTER_COUNTS, 'cluster'), ...rowsOf(HTTP_LOADS, MEMBER_COUNTS, 'member')]
 
 const HEAD = ['Load', 'Per second', 'Ratio (range)', 'Members, % of limit', 'etcd, driver, % of a core', 'Failed']
 
@@ -30,24 +34,19 @@ function cellsOf(results: Results, { name, members }: Row): string[] {
   ]
 }
 
-function missText({ name, value, unit, target }: Finding): string {
-  return `† ${name}: ${formatNumber(value ?? Number.NaN)}${unit}, but should be ${target!.sense} ${target!.times}${unit}`
-}
-
-/** A row that missed a target gets a dagger, and the reason follows the table. */
+/** Omits a row that missed a condition of the measurement, or whose baseline did. */
 export function scalingTable(results: Results): string {
-  const { findings } = scenarioOf(results, 'scale')
-  const misses = findings.filter(({ target }) => target?.met === false)
-  const rows = ROWS.map((row) => [
-    misses.some(({ name }) => name.startsWith(`${row.name}: `)) ? `${row.name} †` : row.name,
-    ...cellsOf(results, row),
-  ])
+  const misses = scenarioOf(results, 'scale').findings.filter(({ target }) => target?.met === false)
+  const isValid = (row: string): boolean => !misses.some(({ name }) => name.startsWith(`${row}: `))
+  const valid = ROWS.filter(({ name, baseline }) => isValid(name) && isValid(baseline))
+  const omitted = ROWS.filter((row) => !valid.includes(row)).map(({ name }) => name)
+  const rows = valid.map((row) => [row.name, ...cellsOf(results, row)])
   const cores = figureOf(results, 'scale', 'CPU limit of each member, in cores')
   const stallMs = Math.max(...ROWS.map(({ name }) => figureOf(results, 'scale', `${name}: longest stall`)))
   return [
     markdownTable(HEAD, rows),
     '',
-    ...misses.map((miss) => `- ${missText(miss)}`),
+    ...(omitted.length === 0 ? [] : [`- Omitted, for missing a condition: ${omitted.join('; ')}`]),
     `- Limit: ${cores} cores for each member, whose event loop then stalled for up to ${formatNumber(stallMs)} ms`,
   ].join('\n')
 }

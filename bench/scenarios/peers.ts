@@ -25,11 +25,11 @@ const COLD_CYCLES = 1_000
 /** The saturating load runs this many times longer than the others, so that a round spans several slow cycles. */
 const SATURATED_FACTOR = 2.5
 
-export const ON_RAFT_PAIR: Pair = [leaseholdCluster.name, zookeeper.name]
+export const ON_RAFT_PAIR: Pair = [leaseholdCluster.name, etcd.name]
 export const ON_ETCD_PAIR: Pair = [leaseholdOnEtcd.name, etcd.name]
 export const LOCK_PAIRS: readonly Pair[] = [
-  [leaseholdCluster.name, etcd.name],
   ON_RAFT_PAIR,
+  [leaseholdCluster.name, zookeeper.name],
   ON_ETCD_PAIR,
   [leaseholdSingle.name, redis.name],
 ]

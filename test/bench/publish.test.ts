@@ -1,15 +1,16 @@
-import { CLIENT, PAIR } from '#bench/libraries/names.js'
+import { PAIR } from '#bench/libraries/names.js'
 import { aimsText } from '#bench/publish/aims.js'
 import { comparisonText } from '#bench/publish/compare.js'
 import { busyMs, waitForIdle } from '#bench/publish/idle.js'
 import { replaceRegions } from '#bench/publish/page.js'
 import { PLAN, SCALING_PLAN } from '#bench/publish/plan.js'
-import { librariesTable } from '#bench/publish/ratio-tables.js'
+import { summaryTable } from '#bench/publish/ratio-tables.js'
 import { problemsOf, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
 import { caveats, type Report, type ScenarioReport } from '#bench/report/report.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
+import { LOCK_PAIRS } from '#bench/scenarios/peers.js'
 import t from '#tap'
 
 const region = (name: string, text: string): string => `<!-- generated: ${name} -->\n${text}<!-- end generated -->\n`
@@ -24,7 +25,6 @@ t.test('regions are replaced, and the prose around them is kept', async (t) => {
   t.equal(replaceRegions(page, contents), page, 'rendering again changes nothing')
   t.throws(() => replaceRegions(region('a', ''), contents), /lacks the regions: b/)
   t.throws(() => replaceRegions(page + region('c', ''), contents), /unknown or repeated region "c"/)
-  t.equal(replaceRegions(page + region('c', 'kept\n'), contents, ['c']), page + region('c', 'kept\n'))
 })
 
 t.test('a missing figure or scenario is an error, and an unmeasured figure is NaN', async (t) => {
@@ -103,16 +103,6 @@ const cellsOf = (text: string, row: string): string[] | undefined =>
     .split(/ {2,}/)
     .slice(1)
 
-t.test('aims are judged for each report', async (t) => {
-  const reports = [{ leader: 0.1, follower: 2.5 }, { leader: 0.1, follower: 0.4 }, { leader: 0.1 }].map(gatewayReport)
-  t.strictSame(cellsOf(aimsText(reports), 'gateway check'), [
-    'at most 5x',
-    '25x FALLS SHORT',
-    '4x pass',
-    'not measured',
-  ])
-})
-
 t.test('a comparison lists the figures of either report', async (t) => {
   const text = comparisonText(gatewayReport({ leader: 2 }), gatewayReport({ leader: 1, follower: 3 }))
   t.strictSame(cellsOf(text, 'leader, p50'), ['ms', '2', '1', '0.5'])
@@ -124,27 +114,29 @@ t.test('an aim shows its range, from either scenario that measures it', async (t
   const reports = Object.entries({ libraries: [0.3, 0.4, 0.5], python: [1.6, 1.2, 1.4] }).map(
     ([scenario, values]) => ({ scenarios: [{ scenario, findings: [{ name, values }] }] }) as unknown as Report,
   )
-  t.strictSame(cellsOf(aimsText(reports), 'takes, 64 tasks'), [
+  t.strictSame(cellsOf(aimsText([...reports, gatewayReport({})]), 'takes, 64 tasks'), [
     'at least 1.3x',
     '0.4x (0.3 to 0.5) FALLS SHORT',
     '1.4x (1.2 to 1.6) pass',
+    'not measured',
   ])
 })
 
-t.test('the table of libraries has the asyncio rows only if the results have them', async (t) => {
-  const names = [...Object.values(CLIENT), ...Object.values(PAIR).map((pair) => pair.join(' / '))]
-  const rowsOf = (measured: readonly string[]): string[] => {
-    const findings = measured.flatMap((name) =>
-      ['busy', 'lone, p50'].map((figure) => ({ name: `${name}: ${figure}`, value: 2, values: [2] })),
-    )
-    return librariesTable({ scenarios: [{ scenario: 'libraries', findings }] } as unknown as Report).split('\n')
-  }
-  const without = rowsOf(names.filter((name) => !name.includes('asyncio')))
-  t.strictSame(
-    rowsOf(names).filter((row) => !without.includes(row)),
-    [
-      '| asyncio lock / redis.asyncio lock | 2 / 2 | 2x | 2 / 2 |',
-      '| asyncio take / redis.asyncio script | 2 / 2 | 2x | 2 / 2 |',
-    ],
-  )
+t.test("the README's table compares replicated locks with etcd itself, and the others with libraries", async (t) => {
+  const scenario = (name: string, pairs: readonly (readonly string[])[], figures: Record<string, number>) => ({
+    scenario: name,
+    findings: pairs
+      .flatMap((pair) => [...pair, pair.join(' / ')])
+      .flatMap((one) =>
+        Object.entries(figures).map(([load, value]) => ({ name: `${one}: ${load}`, value, values: [value] })),
+      ),
+  })
+  const onEtcd = LOCK_PAIRS.filter(([, other]) => other === 'etcd, 3 members')
+  const scenarios = [
+    scenario('peers', onEtcd, { 'cycles, 64 in flight': 2, 'cycles, 1 in flight, p50': 3 }),
+    scenario('libraries', Object.values(PAIR), { busy: 4, 'lone, p50': 5 }),
+  ]
+  const rows = summaryTable({ scenarios } as unknown as Report).split('\n')
+  t.equal(rows[2], '| Locks on three members | three etcd nodes | 2 / 2 | 2x | 3 / 3 |')
+  t.equal(rows[4], '| Locks from Node.js | `redlock` | 4 / 4 | 4x | 5 / 5 |')
 })

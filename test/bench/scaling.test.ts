@@ -105,21 +105,29 @@ function resultsWith(changedRow: string, changes: Partial<ScalingRound>): Result
   return { at: '', machine: {}, busyCores: [0], services: [], scenarios } as unknown as Results
 }
 
-t.test('the table flags a row that missed a target, and leaves the rest of the page alone', async (t) => {
-  const before = readFileSync(new URL('../../../docs/concepts/performance.md', import.meta.url), 'utf8')
+t.test('the table omits a row that missed a target, and leaves the rest of the page alone', async (t) => {
+  const before = readFileSync(new URL('../../../bench/README.md', import.meta.url), 'utf8')
   const changes = { memberCores: [[0.25], [0.125]], succeededPerS: 1_500, failed: 3, stallMs: 120 }
   const page = renderScaling(before, resultsWith('Lock cycles, 2 clusters', changes))
   const region = /<!-- generated: scaling -->.*?<!-- end generated -->/s
   t.equal(page.replace(region, ''), before.replace(region, ''))
   const lines = region.exec(page)![0].split('\n')
   t.same(
-    lines.filter((line) => /Lock cycles|Limit|†/.test(line)),
+    lines.filter((line) => /Lock cycles|Limit/.test(line)),
     [
       '| Lock cycles, 1 cluster | 1,000 | 1x | 100 | 25, 13 | 0 |',
-      '| Lock cycles, 2 clusters † | 1,500 | **1.50x** (1.50 to 1.50) | 100, 50 | 25, 13 | 3 |',
       '| Lock cycles, 4 clusters | 4,000 | **4.00x** (4.00 to 4.00) | 100, 100, 100, 100 | 25, 13 | 0 |',
-      '- † Lock cycles, 2 clusters: saturation of the least busy cluster: 50%, but should be at least 90%',
+      '- Omitted, for missing a condition: Lock cycles, 2 clusters',
       '- Limit: 0.25 cores for each member, whose event loop then stalled for up to 120 ms',
     ],
+  )
+})
+
+t.test('the table omits every ratio to a baseline that missed a target', async (t) => {
+  const page = '<!-- generated: scaling -->\n<!-- end generated -->'
+  const lines = renderScaling(page, resultsWith('Lock cycles, 1 cluster', { leaderChanges: 1 })).split('\n')
+  t.same(
+    lines.filter((line) => line.includes('Lock cycles')),
+    ['- Omitted, for missing a condition: Lock cycles, 1 cluster; Lock cycles, 2 clusters; Lock cycles, 4 clusters'],
   )
 })

@@ -1,6 +1,7 @@
 /**
  * Keeps V8 from allocating objects directly in the old generation. If the objects of a few requests survive a collection,
- * V8 may otherwise put those of all later requests there, which almost doubles the CPU time of a take.
+ * V8 may otherwise put those of all later requests there, which almost doubles the CPU time of a take. The price is
+ * about 45 MB of resident memory with 100,000 leases.
  */
 import { setFlagsFromString } from 'node:v8'
 
