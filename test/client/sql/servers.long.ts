@@ -4,7 +4,7 @@ import { type SqlStatement, sqlFence } from '@leasehold/client/fence'
 import type { ResultSetHeader } from 'mysql2'
 import t from '#tap'
 import { createSqlite, serverMissing, startMariaDb, startPostgres } from './databases.js'
-import { checkNodeExamples, checkSqlAlchemy } from './guide.js'
+import { checkNodeExamples, checkPrograms, checkSqlAlchemy } from './guide.js'
 import { checkMistakes } from './mistakes.js'
 import { checkCustomStatements } from './postgres-statements.js'
 import { checkSqlFence } from './suite.js'
@@ -16,6 +16,7 @@ t.test('PostgreSQL', { skip: serverMissing('initdb') ?? false }, async (t) => {
   await t.test('custom statements', (t) => checkCustomStatements(t, database))
   await t.test('mistakes', (t) => checkMistakes(t, database))
   await t.test("the guide's examples for Node.js", (t) => checkNodeExamples(t, database))
+  await t.test("the guide's programs", (t) => checkPrograms(t, database))
   await checkSqlAlchemy(t, database)
 })
 
@@ -44,6 +45,7 @@ t.test('MariaDB', { skip: serverMissing('mariadbd') ?? false }, async (t) => {
     await t.rejects(count(fence.upsert({ id: 1 }, { state: 'stale' }, 9)), { code: 'ER_SUBQUERY_NO_1_ROW' })
   })
   await t.test("the guide's examples for Node.js", (t) => checkNodeExamples(t, databases.query))
+  await t.test("the guide's programs", (t) => checkPrograms(t, databases.query))
   await checkSqlAlchemy(t, databases.query)
 })
 
