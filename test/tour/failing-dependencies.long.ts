@@ -94,12 +94,13 @@ for (const [fault, error] of Object.entries(API_FAULTS)) {
 }
 
 for (const [guide, file, lease, others] of [
-  ['semaphores', 'migrate.mjs', 'db', 11],
+  ['semaphores', 'migrate.mjs', 'db', 2],
   ['read-write-lock', 'catalog.mjs', 'catalog', 3],
 ] as const)
   t.test(`${guide}: a job that throws does not interrupt the others`, async (t) => {
     const { code, output } = await run(t, guide, file, {
       'const leasehold': 'let started = 0\nconst leasehold',
+      'createClient()': `createClient({ endpoints: ['${url}'] })`,
       'sleep(500, null, { signal })': `(started++ ? sleep(100).then(() => console.log('done')) : ${fetchOf('reset')})`,
     })
     t.same([code, output.match(/^done$/gm)?.length, await leases(lease)], [1, others, []])
@@ -121,4 +122,7 @@ t.test('the observer of an election survives an outage', async (t) => {
   await cluster.serve('n1')
   t.match(await cli('lease', 'acquire', 'jobs/leader', '--ttl', '1h', '--meta', 'a:80'), { code: 0 })
   await waitFor('it finds the leader', () => output().includes('leader at a:80'))
+  t.match(await cli('lease', 'revoke', 'jobs/leader'), { code: 0 })
+  t.match(await cli('lease', 'acquire', 'jobs/leader', '--ttl', '1h', '--meta', 'b:80'), { code: 0 })
+  await waitFor('it finds the successor', () => output().includes('leader at b:80'))
 })
