@@ -166,4 +166,7 @@ class ReadmeTest(Case):
         with contextlib.redirect_stdout(io.StringIO()) as output:
             exec("".join(blocks).replace("http://127.0.0.1:7420", member.url), scope)
         scope["client"].close()
-        self.assertRegex(output.getvalue(), r"^writing .*\nmigrating\n(leading .*\n){2}True sent\n\['w\d', 'w\d'\]\n$")
+        self.assertRegex(
+            output.getvalue(),
+            r"^writing .*\nadmitted True\nmigrating\nleading .*\nTrue sent\nleading .*\n\['w\d', 'w\d'\]\n$",
+        )
