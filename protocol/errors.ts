@@ -30,7 +30,7 @@ export const ERRORS = {
   LEASE_NOT_FOUND: row(14, 404, false, 'No such lease', 'The lease is not held. See its history for past holders.'),
   METHOD_NOT_ALLOWED: row(15, 405, false, 'Method not allowed', 'Use a method listed in the Allow header.'),
   NOT_ACCEPTABLE: row(16, 406, false, 'Not acceptable', 'Set Accept to application/json or application/msgpack.'),
-  LEASE_HELD: row(17, 409, true, 'Lease already held', 'Set waitMs to queue for it, or retry after remainingMs.'),
+  LEASE_HELD: row(17, 409, true, 'Lease already held', 'Queue for it with wait (HTTP: waitMs), or retry later.'),
   NO_SUCH_WAITER: row(18, 409, true, 'No such waiter', 'You still hold the lease. Retry once the successor is queued.'),
   LEASE_LOST: row(19, 410, false, 'Lease lost', 'See the reason field. Stop using this token and acquire again.'),
   STALE: row(

@@ -8,6 +8,16 @@ import { type Regions, table, wrap } from './markdown.js'
 const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
 /** The first words of commands that have their own section in cli.md. */
 const SECTIONS = ['lease', 'jobs', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
+/** The tables of `serve` in configuration.md, and the flags that each lists. The table `member` has all others. */
+const SERVE_TABLES: Readonly<Record<string, RegExp>> = {
+  etcd: /^etcd/,
+  security: /^(?:insecure|(?:peer-)?tls-|access-|jwt-|allowed-hosts)/,
+  gateway: /^(?:gateway-|trusted-proxies)/,
+  limits: /^(?:audit-|disk-|state-|usage-|quota-)/,
+  log: /^log-/,
+}
+/** More notes than this become a list. */
+const PARAGRAPH_NOTES_MAX = 3
 const NO_BREAK_SPACE = '\u00a0'
 
 const flagUsage = (name: string, flag: Flag): string =>
@@ -29,6 +39,16 @@ export function synopsis(command: Command): string {
   return wrap(['leasehold', head, ...parts].join(' '), 4).replaceAll(NO_BREAK_SPACE, ' ')
 }
 
+function description(summary: string, lines: readonly string[]): string {
+  // A note continues on the next line unless it ends with a period.
+  const notes = lines
+    .map(withCodeSpans)
+    .join('\n')
+    .split(/(?<=\.)\n/)
+  if (notes.length <= PARAGRAPH_NOTES_MAX) return [summary, ...notes].join('\n').trimEnd()
+  return `${summary}\n\n${notes.map((note) => `- ${note.replaceAll('\n', '\n  ')}`).join('\n')}`
+}
+
 /** What `leasehold help COMMAND` prints, as Markdown. */
 export function commandSection(command: Command): string {
   const summary = `${command.summary.replace(/^./, (first) => first.toUpperCase())}.`
@@ -36,7 +56,7 @@ export function commandSection(command: Command): string {
   return [
     `### leasehold ${command.name}`,
     `\`\`\`text syntax\n${synopsis(command)}\n\`\`\``,
-    [summary, ...(command.notes ?? [])].map(withCodeSpans).join('\n'),
+    description(withCodeSpans(summary), command.notes ?? []),
     ...(rows.length > 0 ? [table(['flag', 'meaning'], rows)] : []),
   ].join('\n\n')
 }
@@ -77,5 +97,10 @@ function settingsTable(flags: Flags): string {
 
 export function settingRegions(): Regions {
   const serve = commands.find(({ name }) => name === 'serve')!
-  return { serve: settingsTable(serve.flags), client: settingsTable(clientFlags) }
+  const tableOf = (flag: string) => Object.entries(SERVE_TABLES).find(([, names]) => names.test(flag))?.[0] ?? 'member'
+  const tables = ['member', ...Object.keys(SERVE_TABLES)].map((region) => {
+    const flags = Object.entries(serve.flags).filter(([name]) => tableOf(name) === region)
+    return [region, settingsTable(Object.fromEntries(flags))]
+  })
+  return { ...Object.fromEntries(tables), client: settingsTable(clientFlags) }
 }

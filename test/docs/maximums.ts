@@ -76,11 +76,13 @@ const OUTCOMES = [
   ['age since the last change', `${time(L.outcomeKeptMs)}, or ${time(2 * L.outcomeKeptMs)} after a failure`],
 ]
 
+const inFlight = (share: number): string =>
+  `${count(share * INTAKE.inFlightMax)} or ${bytes(share * INTAKE.inFlightBytesMax)}`
+
 const CONCURRENCY = [
-  [
-    'requests per member (takes and reads are rejected from 7/8 of this, renewals and releases only from 9/8)',
-    `${count(INTAKE.inFlightMax)} or ${bytes(INTAKE.inFlightBytesMax)}`,
-  ],
+  ['requests per member, before it rejects takes and reads', inFlight(INTAKE.inFlightQueriesShare)],
+  ['requests per member, before it also rejects acquires and other writes', inFlight(1)],
+  ['requests per member, before it also rejects renewals and releases', inFlight(INTAKE.inFlightRenewalsShare)],
   [
     'requests per session (the member stops reading the session, and rejects nothing)',
     `${count(INTAKE.inFlightPerSessionMax)} or ${bytes(INTAKE.inFlightBytesPerSessionMax)}`,

@@ -48,6 +48,15 @@ t.test("a command's section has its notes, and each flag's description and defau
   ])
 })
 
+t.test('many notes become a list, in which a note can have several lines', async (t) => {
+  const notes = ['One.', 'Two, which', 'continues.', 'Three.', 'Four.']
+  const sample = command({ name: 'try', summary: 'try a command', notes, operands: [], flags: {}, run: async () => {} })
+  t.same(commandSection(sample).split('\n\n').slice(2), [
+    'Try a command.',
+    '- One.\n- Two, which\n  continues.\n- Three.\n- Four.',
+  ])
+})
+
 t.test('the server logs every event that log-events.md lists', async (t) => {
   const server = new URL('../../../server/', import.meta.url)
   const source = readdirSync(server, { recursive: true, encoding: 'utf8' })

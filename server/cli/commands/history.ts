@@ -68,10 +68,14 @@ export const history = command({
     return [...conflicts, ...type.flatMap(typeProblems)]
   },
   notes: [
-    'Lists changes oldest first. Without NAME, covers all names. A time without a date means its latest occurrence.',
-    'Elections and membership changes (the group cluster) are listed too, except with NAME, --prefix, --principal or --holder. They require cluster:read, and count toward --limit or appear in --json only with --type.',
-    '--json prints one page as the server returns it, or one change per line with --all, --tail, --type, --principal, --holder, --since or --until.',
-    '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1. It does not verify the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
+    'Lists changes oldest first. Without NAME, covers all names.',
+    'A time without a date or year means its latest occurrence.',
+    'With cluster:read, it also lists elections and membership changes, except with NAME, --prefix, --principal or',
+    '--holder. They count toward --limit, and appear in --json, only if --type selects them.',
+    '--json prints one page as the server returns it. With --all, --tail, --type, --principal, --holder, --since or',
+    '--until, it prints one change per line.',
+    '--verify reads the whole history. If the chain is broken or events are missing, it prints where and exits 1.',
+    'The chain does not cover the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)

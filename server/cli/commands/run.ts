@@ -55,11 +55,12 @@ export const run = command({
     'The command gets LEASEHOLD_TOKEN, LEASEHOLD_SLOT, LEASEHOLD_SLOTS, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL.',
     'The lease is renewed while the command runs, and signals are forwarded to the command.',
     'If renewals fail, its process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.',
-    "Exits with the command's exit code, or by the same signal ($? is 128 + n).",
     'The cluster records whether the command succeeded. With --attempts, the command also gets LEASEHOLD_ATTEMPT.',
     '--at-least does not delay the exit, and raises a shorter --ttl unless --attempts is set.',
-    'Under nohup, both processes survive the terminal.',
-    'Other exit codes: 75 not acquired, 76 lease lost, 77 not authorized, 79 job failed, 126 not executable, 127 not found.',
+    'Under nohup, "run" and the command survive the terminal.',
+    "Exits with the command's exit code, or by the same signal ($? is 128 + n).",
+    'Other exit codes: 75 not acquired or cluster unreachable, 76 lease lost, 77 not authorized, 79 job failed,',
+    '126 not executable, 127 not found.',
   ],
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')

@@ -27,7 +27,7 @@ export const apply = command({
   notes: [
     'FILE may be a directory of .yaml, .yml and .json files, or - for standard input.',
     'Omitted fields are reset to their defaults.',
-    '--prune keeps the usage, assigned plans and anchors of a quota until its windows expire. "quota delete" erases them.',
+    '--prune deletes a quota as "quota delete --keep-usage" does.',
     'If the files have any problem, reports all of them, changes nothing and exits 2.',
   ],
   async run({ settings, operands, io }) {

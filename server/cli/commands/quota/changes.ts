@@ -53,7 +53,7 @@ const set = command({
   notes: [
     'Omitted settings are reset to their defaults. To keep them, use "quota update".',
     'It warns about each setting that it dropped, and prints a command that restores them.',
-    'Without quota:read, it cannot warn, and keeps omitted allowances.',
+    'Without the permission quota:read, it gives no warning, and omitted allowances are kept instead of reset.',
     'A change never refills a shared quota. Each key keeps its usage, so a larger burst leaves it more tokens.',
   ],
   async run(call) {
@@ -97,7 +97,7 @@ const remove = command({
     ...clientFlags,
   },
   notes: [
-    'What is kept stays readable until its windows expire, and applies again if the quota returns by then.',
+    'With --keep-usage, those stay readable until their windows expire, and apply again if the quota returns by then.',
     'Without --keep-usage, it also erases what an earlier deletion kept. It never asks for confirmation.',
   ],
   async run({ settings, operands: [name = ''], io }) {

@@ -119,7 +119,7 @@ const key = command({
   notes: [
     'A key without an assigned plan is shown under the plan that its takes last named, except with --json.',
     'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
-    'The month after it ends on the next anchor day, however soon. For a new subscription, use "quota subscribe".',
+    'The next month then ends on the new anchor day, so it can be short. To start a month now, use "quota subscribe".',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
@@ -223,7 +223,7 @@ const reset = command({
   notes: [
     'The reset applies at every member. It does not end a block, and grants stay.',
     'Cleared tokens no longer count toward an allowance, but "quota usage --details" still lists them as billable.',
-    'A cluster that has not finished upgrading erases them instead. "quota grant" adds tokens and leaves the usage as it is.',
+    'To add tokens and leave the usage as it is, use "quota grant".',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const { only } = settings
