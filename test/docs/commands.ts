@@ -10,7 +10,7 @@ const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
 const SECTIONS = ['lease', 'jobs', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
 /** The tables of `serve` in configuration.md, and the flags that each lists. The table `member` has all others. */
 const SERVE_TABLES: Readonly<Record<string, RegExp>> = {
-  etcd: /^etcd/,
+  etcd: /^(?:etcd|dry-run)/,
   security: /^(?:insecure|(?:peer-)?tls-|access-|jwt-|allowed-hosts)/,
   gateway: /^(?:gateway-|trusted-proxies)/,
   limits: /^(?:audit-|disk-|state-|usage-|quota-)/,

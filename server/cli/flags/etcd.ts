@@ -53,7 +53,7 @@ export const etcdFlags = {
   'etcd-import': {
     type: 'boolean',
     env: 'LEASEHOLD_ETCD_IMPORT',
-    help: "move this server, a Raft cluster's only member, to etcd as the same cluster; fencing tokens then need 64 bits. An empty directory waits to join, and one on etcd ignores it",
+    help: "move this server, a Raft cluster's only member, to etcd as the same cluster. An empty directory waits to join, and one on etcd ignores it",
   },
 } as const
 
