@@ -11,8 +11,8 @@ import { RecordingTelemetry } from '../support/real.js'
 import { GATEWAY_DEFAULTS } from './fixture.js'
 
 /** `follower` is the leader in a cluster of one. The per-key quota `q` allows 1,000 a month, and fails closed. */
-export async function gatewayCluster(t: Test, size = 1, options: Partial<GatewayOptions> = {}) {
-  const cluster = await startCluster(size)
+export async function gatewayCluster(t: Test, size = 1, options: Partial<GatewayOptions> = {}, replica = {}) {
+  const cluster = await startCluster(size, 1, replica)
   for (const member of cluster.members) member.telemetry = new RecordingTelemetry()
   const quotas = await Allowances.on(cluster)
   await quotas.set({ allowances: ['1000/month'], whenUnavailable: 'deny' })

@@ -4,7 +4,7 @@ import { ERRORS } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { waitFor } from '../support/until.js'
 import { gatewayCluster } from './cluster.js'
-import { rawClient, request } from './raw-grpc.js'
+import { check, rawClient, request } from './raw-grpc.js'
 
 const K = { key: 'k' }
 const OPEN = { quota: 'open', ...K }
@@ -71,6 +71,27 @@ t.test('overload and a lack of room for usage never fail open', async (t) => {
         to.flush()
       })
     t.equal(await run(client.call(request(1, OPEN))), code === 'OUTCOME_UNKNOWN' ? 'OK' : `OVER_LIMIT ${code}`)
+  }
+})
+
+t.test('a check denies a key whose charge would find no room', async (t) => {
+  const { quotas, leader, run, api } = await gatewayCluster(t, 1, {}, { usageBytesMax: 100 })
+  const client = await rawClient(t, leader.port)
+  const spec = { allowances: ['1000/month'], whenUnavailable: 'allow', plans: { pro: { allowances: ['9999/month'] } } }
+  await quotas.set(spec)
+  await quotas.set({ ...spec, shadow: true }, 'shadow')
+  await quotas.set({ bandwidths: ['9/day'] }, 'rate')
+  t.equal(await run(client.call(CHARGE)), 'OK', 'this fills the budget')
+  await api('PUT', 'quotas/q/keys/customer', { plan: 'pro' })
+  for (const [entries, outcome] of [
+    [{ key: 'new' }, 'OVER_LIMIT LIMIT_REACHED'],
+    [K, 'OK'],
+    [{ key: 'customer' }, 'OK'],
+    [{ quota: 'shadow', key: 'new' }, 'OK'],
+    [{ quota: 'rate', key: 'new' }, 'OK'],
+  ] as const) {
+    const outcomes = [await run(client.call(check(entries))), await run(client.call(request(1, entries)))]
+    t.same(outcomes, [outcome, outcome], `a check and a take of ${JSON.stringify(entries)}`)
   }
 })
 

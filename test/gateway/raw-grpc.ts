@@ -15,9 +15,14 @@ export const CALL = {
 }
 const HEALTH = '/grpc.health.v1.Health/Check'
 
+const entry = ([key, value]: [string, string]): Field => [1, message([1, key], [2, value])]
+
+/** A framed request for the domain `q`, with one descriptor whose own cost is 0. */
+export const check = (entries: Record<string, string>): Buffer =>
+  encodeFrame(message([1, 'q'], [2, message(...Object.entries(entries).map(entry), [3, message()])]))
+
 /** A framed request for the domain `q`. */
 export function request(cost: number, ...descriptors: Record<string, string>[]): Buffer {
-  const entry = ([key, value]: [string, string]): Field => [1, message([1, key], [2, value])]
   const fields = descriptors.map((entries): Field => [2, message(...Object.entries(entries).map(entry))])
   return encodeFrame(message([1, 'q'], ...fields, [3, cost]))
 }

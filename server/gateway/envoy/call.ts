@@ -67,6 +67,12 @@ export class Call implements Caller {
       this.#send(denial(this.#rules, step.find(({ item }) => item === decision.item) ?? step[0]!, decision.reply))
       return
     }
+    const noRoom =
+      step[0]!.action === 'check' ? this.#connection.charges.lackOfRoom(step[0]!.item, decision.reply) : null
+    if (noRoom !== null) {
+      this.failed('LIMIT_REACHED', noRoom)
+      return
+    }
     for (const [at, taken] of (decision.balances ?? [decision.reply]).entries()) this.#balances.set(step[at]!, taken)
     this.#proceed()
   }

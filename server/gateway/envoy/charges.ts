@@ -13,6 +13,7 @@ import {
   OP,
   ProtocolError,
   type TakeItem,
+  type Taken,
 } from '@leasehold/protocol'
 import { type AuthContext, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import { GATEWAY_LIMITS as L } from '../limits.js'
@@ -43,6 +44,16 @@ export class Charges implements ReplySink {
     const retryUntilMs = this.#intake.clock.monotonicMs() + L.chargeRetryMs
     this.#pending.set(++this.#lastId, { item, request: randomUUID(), retryUntilMs, done })
     this.#submit(this.#lastId, 1)
+  }
+
+  /** Why a key that has passed its check cannot be charged, or null. It must be denied, or its requests would be free. */
+  lackOfRoom({ quota, key }: TakeItem, { shadow, limits }: Taken): string | null {
+    if (key === null || shadow || !limits?.some(({ kind }) => kind === 'allowance')) return null
+    const { replica } = this.#intake
+    const { state } = replica
+    return replica.usageRejection(
+      () => !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null,
+    )
   }
 
   answer(id: number, attempt: number, wire: number, fields: readonly unknown[]): void {
