@@ -50,8 +50,8 @@ export const GATEWAY_LIMITS = {
   // Envoy's rate limit service.
   /** Twice the headers that Envoy accepts by default. */
   messageBytesMax: 131_072,
-  /** On one connection. Envoy opens another when it needs more. */
-  streamsMax: 256,
+  /** On one connection. By default, Envoy sends this many before it has read the limit, and admits the refused ones. */
+  streamsMax: 1_024,
   /** Envoy resets a call whenever it times out or its user hangs up. More end the connection; Node.js 20 allows 1,000. */
   resetsBurst: 10_000,
   resetsPerSecond: 1_000,
@@ -64,4 +64,6 @@ export const GATEWAY_LIMITS = {
   chargeBackoffMs: 200,
   chargesRetriedMax: 4_096,
   unknownPlansLoggedMax: 100,
+  /** Characters of a plan's or an entry's name in a log line. */
+  loggedNameMax: 64,
 } as const

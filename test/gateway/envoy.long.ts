@@ -234,7 +234,7 @@ test('costs', async (t) => {
 })
 
 test('plans and units', async (t) => {
-  const { quotas, call, telemetry } = await start(t)
+  const { quotas, call, logged } = await start(t)
   const plans = {
     SECOND: { bandwidths: ['5/s'] },
     MINUTE: { bandwidths: ['100/s', '5/min'] },
@@ -246,9 +246,40 @@ test('plans and units', async (t) => {
   for (const plan of Object.keys(plans)) t.same(await take(plan, plan), [`OK 4/5 ${plan}`])
   for (const [at, plan] of ['', 'typo', 'typo', 'constructor', 'HOUR,WEEK', 'é'.repeat(5_000)].entries())
     t.same(await take(plan, `k${at}`), ['OK 1/2 DAY'], plan.slice(0, 20))
-  t.equal(telemetry.logs.filter(({ fields }) => JSON.stringify(fields).includes('typo')).length, 1)
+  t.same(
+    logged('gateway named an unknown plan').filter((fields) => JSON.stringify(fields).includes('typo')),
+    [{ detail: 'p has no plan "typo", so its own limit applies' }],
+  )
   await call([d({ quota: 'p', plan: 'WEEK', ...AFTER }, 3)])
   t.same(await take('WEEK', 'k'), ['OK 1/5 WEEK'], 'a charge uses its plan')
+})
+
+test('a denial names its descriptor, also for a key with an assigned plan or another quota', async (t) => {
+  const { quotas, call, api } = await start(t, 'follower')
+  await quotas.set({ bandwidths: ['1/day'], perKey: false }, 'shared')
+  await quotas.set({ bandwidths: ['9/day'], keys: [['mapped', 'shared']] }, 'mapping')
+  const cases = [{ quota: 'mapping', key: 'mapped' }]
+  for (const kind of ['bandwidths', 'allowances']) {
+    await quotas.set({ [kind]: ['9/day'], plans: { small: { [kind]: ['1/day'] } } }, kind)
+    await api('PUT', `quotas/${kind}/keys/k`, { plan: 'small' })
+    cases.push({ quota: kind, ...K })
+  }
+  for (const entries of cases) {
+    const request = [d(K), d({ ...entries, key: 'other' }), d(entries)]
+    t.equal(balances(await call(request))[2], 'OK 0/1 DAY', entries.quota)
+    const denied = await call(request)
+    t.same(balances(denied), ['OK', 'OK', 'OVER_LIMIT 0/1 DAY'], entries.quota)
+    t.match(denied.headers.ratelimit, new RegExp(`^"${entries.quota}`))
+  }
+})
+
+test('a charge is recorded although its key is blocked or its quota is paused', async (t) => {
+  const { quotas, call, api } = await start(t)
+  for (const path of ['blocks/k', 'pause']) {
+    await api('PUT', `quotas/q/${path}`, { durationMs: 600_000 })
+    t.equal((await call([d(AFTER, 5)])).code, 'OK', path)
+  }
+  t.same(quotas.usage(), ['k month 10'])
 })
 
 test('response headers', async (t) => {

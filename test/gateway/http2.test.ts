@@ -151,7 +151,7 @@ t.test('silent connections do not hold up shutdown', async (t) => {
 
 t.test('streams beyond the limit are refused, while a lease renews', async (t) => {
   const { cluster, client, call, port, intake, freed } = await start(t)
-  t.equal(client.session.remoteSettings.maxConcurrentStreams, 256)
+  t.equal(client.session.remoteSettings.maxConcurrentStreams, 1_024, "Envoy's default limit on the calls in flight")
   const holder = cluster.client()
   const lease = await cluster.until(holder.acquire('lock', { ttl: '1m' }))
   const bytesBefore = intake.memory.bytes
@@ -164,17 +164,31 @@ t.test('streams beyond the limit are refused, while a lease renews', async (t) =
     for (let at = 0; at < count; at++)
       connection.send(connection.request(headers, listener), TAKE.subarray(0, -1), false)
   }
-  open(300)
+  open(1_024 + 44)
   await waitFor('the excess is refused', () => refused >= 44)
   await cluster.until(lease.renew())
   t.same([await call(TAKE), refused], ['OK', 44])
-  t.ok(intake.memory.bytes - bytesBefore > 256 * 1_024, 'open streams count toward the memory budget')
+  t.ok(intake.memory.bytes - bytesBefore > 1_024 * 1_024, 'open streams count toward the memory budget')
   open(2_000)
   await waitFor('these are refused too', () => refused >= 2_044)
   await cluster.until(lease.renew())
   connection.close()
   await cluster.until(holder.close())
   await freed()
+})
+
+t.test('a call that HTTP/2 itself rejects is logged and counted', async (t) => {
+  const { cluster, client, call, port, logged, telemetry } = await start(t)
+  const connection = await Http2Connection.open('127.0.0.1', port)
+  // Envoy's default is the cluster's name.
+  const headers = Object.entries({ ':scheme': 'http', ':authority': 'outbound|7422||leasehold', ...CALL })
+  await new Promise((onEnd) => connection.send(connection.request(headers, { onData: () => {}, onEnd }), TAKE, true))
+  t.equal(await call(TAKE), 'OK')
+  await cluster.advance(3_000)
+  await client.sync()
+  t.match(logged('gateway check failed'), [{ code: 'INVALID_ARGUMENT', detail: /authority/ }])
+  t.same([telemetry.requests.length, telemetry.receivedCount], [2, 2])
+  connection.close()
 })
 
 t.test('a member without room for a call denies it, although the quota fails open', async (t) => {

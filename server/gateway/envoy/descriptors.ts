@@ -84,7 +84,9 @@ function userProblem(parts: readonly Entry[], cost: number): string | null {
   if (cost > LIMITS.quotaTokensMax) return `hits_addend is ${cost}, and the maximum is ${LIMITS.quotaTokensMax}`
   // Envoy may have joined a repeated header. The backend might use either value, so neither may be charged.
   const list = parts.find(({ name, value }) => value.includes(',') && !FREE_TEXT.test(name))
-  return list === undefined ? null : `the entry ${describe(list.name)} must have one value, without commas`
+  return list === undefined
+    ? null
+    : `the entry ${JSON.stringify(list.name.slice(0, L.loggedNameMax))} must have one value, without commas`
 }
 
 function keyPartOf({ name, value }: Entry): string | null {

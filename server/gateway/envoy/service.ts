@@ -11,7 +11,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2'
 import type { Socket } from 'node:net'
-import { describe } from '@leasehold/protocol'
+import type { ErrorCode } from '@leasehold/protocol'
 import { type AuthContext, CLIENT_BYTES, type Intake, MemoryAccount, USE } from '../../intake/index.js'
 import type { FailureLog } from '../failure-log.js'
 import { GATEWAY_LIMITS as L } from '../limits.js'
@@ -37,6 +37,8 @@ interface Connection extends CallConnection {
   readonly streams: Map<ServerHttp2Stream, number>
   /** The next sweep closes it. Any sooner, a wrong secret would cost a handshake for each request. */
   mustClose: boolean
+  /** The ID of the newest stream that was routed or logged. */
+  lastStreamId: number
 }
 
 const SESSION_OPTIONS = {
@@ -46,6 +48,9 @@ const SESSION_OPTIONS = {
 }
 /** The heap size of a Buffer, without its bytes. */
 const CHUNK_BYTES = 128
+
+const INVALID_HEADERS =
+  "a call has invalid HTTP/2 headers: if the name of Envoy's cluster has a | or /, set envoy_grpc.authority to a host name"
 
 /** Every error also closes its stream or session. */
 const ignore = (): void => {}
@@ -83,6 +88,7 @@ export class RateLimitService {
       address: socket.remoteAddress,
       streams: new Map(),
       mustClose: false,
+      lastStreamId: 0,
     }
     const stopSweeping = intake.clock.every(L.checkConnectionsMs, () => this.#sweep(connection))
     this.#sessions.add(session)
@@ -115,6 +121,7 @@ export class RateLimitService {
     const { socket, streams } = connection
     const call = new Call(connection, stream)
     const account = new MemoryAccount(memory)
+    connection.lastStreamId = stream.id!
     streams.set(stream, clock.monotonicMs())
     account.add(USE.query, CLIENT_BYTES.httpRequest)
     stream.on('error', ignore).on('close', () => {
@@ -138,12 +145,16 @@ export class RateLimitService {
       }
   }
 
-  #rejectRoute({ address }: Connection, stream: ServerHttp2Stream): void {
+  #rejectRoute(connection: Connection, stream: ServerHttp2Stream): void {
     const detail = `over HTTP/2, this port serves only ${METHOD.shouldRateLimit} and ${METHOD.health}; checks need HTTP/1.1`
-    this.#intake.telemetry.received(1)
-    this.#failures.count('ROUTE_NOT_FOUND')
-    this.#failures.failed('ROUTE_NOT_FOUND', detail, address)
+    this.#logRejection(connection, 'ROUTE_NOT_FOUND', detail)
     sendError(stream, 'ROUTE_NOT_FOUND', detail)
+  }
+
+  #logRejection({ address }: Connection, code: ErrorCode, detail: string): void {
+    this.#intake.telemetry.received(1)
+    this.#failures.count(code)
+    this.#failures.failed(code, detail, address)
   }
 
   /** Starts the call once its message has arrived. */
@@ -178,13 +189,20 @@ export class RateLimitService {
 
   #logUnknownPlan({ item: { quota }, unknownPlan }: DescriptorRule): void {
     if (unknownPlan === null || this.#unknownPlans.size >= L.unknownPlansLoggedMax) return
-    const detail = `${quota} has no plan ${describe(unknownPlan)}, so its own limit applies`
+    const detail = `${quota} has no plan ${JSON.stringify(unknownPlan.slice(0, L.loggedNameMax))}, so its own limit applies`
     if (!this.#unknownPlans.has(detail)) this.#intake.telemetry.log('warn', 'gateway named an unknown plan', { detail })
     this.#unknownPlans.add(detail)
   }
 
   /** Also resets the streams whose client does not finish the request, or does not read the response. */
-  #sweep({ session, streams, mustClose }: Connection): void {
+  #sweep(connection: Connection): void {
+    const { session, streams, mustClose } = connection
+    // Node.js resets a request whose headers are invalid, and emits no event. Only its stream ID shows it.
+    const { lastProcStreamID = 0 } = session.state
+    if (lastProcStreamID > connection.lastStreamId) {
+      connection.lastStreamId = lastProcStreamID
+      this.#logRejection(connection, 'INVALID_ARGUMENT', INVALID_HEADERS)
+    }
     if (mustClose) session.close()
     const beforeMs = this.#intake.clock.monotonicMs() - L.requestMs - L.timeoutMsMax
     for (const [stream, sinceMs] of streams) if (sinceMs < beforeMs) reset(stream)
