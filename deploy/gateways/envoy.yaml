@@ -113,7 +113,7 @@ static_resources:
               enable_x_ratelimit_headers: DRAFT_VERSION_03
               rate_limit_service:
                 grpc_service:
-                  envoy_grpc: { cluster_name: leasehold }
+                  envoy_grpc: { cluster_name: leasehold, authority: leasehold }
                   initial_metadata: [{ key: leasehold-gateway-secret, value: "%ENVIRONMENT(GATEWAY_SECRET)%" }]
                   # Retry only calls that no member has read. Any other could be charged twice.
                   retry_policy:

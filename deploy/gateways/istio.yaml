@@ -1,7 +1,7 @@
 # Limits an Istio ingress gateway by address. NOT RUN on Istio: the settings are those of envoy.yaml, which is tested.
 # - Install the Helm chart with gateway.enabled and gateway.keySecret, without sidecars. If it has a network policy, list
 #   the ingress gateway in networkPolicy.gateways. If it has TLS, add README.md's transport_socket to the cluster.
-# - Set GATEWAY_SECRET in the ingress gateway's environment, from a Secret.
+# - Set GATEWAY_SECRET in the ingress gateway's environment, from a Secret that has no trailing newline.
 # - Preserve visitors' addresses, with externalTrafficPolicy: Local or gatewayTopology.numTrustedProxies.
 # - Before you limit single routes, set the mesh's pathNormalization to DECODE_AND_MERGE_SLASHES.
 apiVersion: networking.istio.io/v1alpha3
@@ -38,7 +38,7 @@ spec:
           enable_x_ratelimit_headers: DRAFT_VERSION_03
           rate_limit_service:
             grpc_service:
-              envoy_grpc: { cluster_name: leasehold }
+              envoy_grpc: { cluster_name: leasehold, authority: leasehold }
               initial_metadata: [{ key: leasehold-gateway-secret, value: "%ENVIRONMENT(GATEWAY_SECRET)%" }]
               # Retry only calls that no member has read. Any other could be charged twice.
               retry_policy:
@@ -62,8 +62,10 @@ spec:
           cluster_name: leasehold
           endpoints:
           - lb_endpoints:
-            # The chart's headless Service, which lists every member. Replace the release and the namespace.
+            # The chart's Services: replace the release and the namespace. The first lists every member. The second keeps
+            # its address, so it still works if a rolling restart replaces all pods before cached DNS records expire.
             - endpoint: { address: { socket_address: { address: leasehold-peers.leasehold.svc.cluster.local, port_value: 7422 } } }
+            - endpoint: { address: { socket_address: { address: leasehold.leasehold.svc.cluster.local, port_value: 7422 } } }
         health_checks:
         - { grpc_health_check: {}, interval: 1s, no_traffic_interval: 1s, timeout: 1s, healthy_threshold: 1, unhealthy_threshold: 1 }
         common_lb_config: { healthy_panic_threshold: { value: 1 } }

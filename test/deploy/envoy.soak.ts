@@ -261,6 +261,7 @@ const OVERRIDE = `- remote_address: {}
 for (const [mistake, code, detail, edits] of [
   ['a wrong secret', 'UNAUTHENTICATED', 'secret', { '%ENVIRONMENT(GATEWAY_SECRET)%': 'wrong' }],
   ['a wrong quota name', 'NOT_FOUND', 'api/typo', { 'api/by-address': 'api/typo' }],
+  ['an invalid authority', 'INVALID_ARGUMENT', 'authority', { 'authority: leasehold': 'authority: a|b' }],
   ['a negative cost', 'INVALID_ARGUMENT', 'negative', { 'number: 0': 'number: 1, is_negative_hits: true' }],
   ['a limit override', 'INVALID_ARGUMENT', 'override', { '- remote_address: {}': OVERRIDE }],
 ] as const)
