@@ -117,6 +117,10 @@ export class MemberQuotas implements QuotaService {
     return failsOpen(this.#replica, items)
   }
 
+  lackOfRoom(quota: string, key: string): string | null {
+    return this.#usageLog.checkRoom({ quota, key })?.message ?? null
+  }
+
   /** `confirmed` is true when the request is repeated after a read barrier. */
   draw(
     request: DrawRequest,

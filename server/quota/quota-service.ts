@@ -37,6 +37,8 @@ export interface QuotaService {
   take(request: TakeRequest, to: TakeRecipient, id: number, attempt: number, deadlineMs: number): void
   /** Whether a take of these items is admitted while the leader is unavailable. */
   failsOpen(items: readonly TakeItem[]): boolean
+  /** Why there is no room to count this key's usage, or null. */
+  lackOfRoom(quota: string, key: string): string | null
   /** The takes that wait at this member or in its clients: one entry for each quota and key that they name, in no order. */
   waiting(quota?: string): Iterable<Waiting>
   /**

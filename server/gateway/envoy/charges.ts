@@ -49,11 +49,7 @@ export class Charges implements ReplySink {
   /** Why a key that has passed its check cannot be charged, or null. It must be denied, or its requests would be free. */
   lackOfRoom({ quota, key }: TakeItem, { shadow, limits }: Taken): string | null {
     if (key === null || shadow || !limits?.some(({ kind }) => kind === 'allowance')) return null
-    const { replica } = this.#intake
-    const { state } = replica
-    return replica.usageRejection(
-      () => !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null,
-    )
+    return this.#intake.quotas.lackOfRoom(quota, key)
   }
 
   answer(id: number, attempt: number, wire: number, fields: readonly unknown[]): void {

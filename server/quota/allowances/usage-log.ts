@@ -117,7 +117,7 @@ export class UsageLog implements Recipient {
   }
 
   /** Why the item's usage cannot be recorded now. */
-  checkRoom(item: UsageItem): Rejection | null {
+  checkRoom(item: Pick<UsageItem, 'quota' | 'key'>): Rejection | null {
     return limitReached(this.#replica.usageRejection(() => this.#isNewKey(item)))
   }
 
@@ -127,7 +127,7 @@ export class UsageLog implements Recipient {
   }
 
   /** A key that has usage, an assigned plan or an anchor keeps its room. */
-  #isNewKey({ quota, key }: UsageItem): boolean {
+  #isNewKey({ quota, key }: Pick<UsageItem, 'quota' | 'key'>): boolean {
     const { state } = this.#replica
     return !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null
   }

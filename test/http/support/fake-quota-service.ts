@@ -58,6 +58,7 @@ export class FakeQuotaService implements QuotaService {
   assignments: QuotaService['assignments'] = () => ({ assignments: [], next: null, plansLeft: 0, anchorsLeft: 0 })
   usage: QuotaService['usage'] = () => ({ usage: [], next: null })
   readonly failsOpen = (): boolean => false
+  readonly lackOfRoom = (): null => null
   waiting: QuotaService['waiting'] = () => []
   readonly afterCommit = (): boolean => false
   withdraw(): void {}
