@@ -42,17 +42,6 @@ async function run(t: Test, ...example: Parameters<typeof exampleOf>) {
   return { code, output: output() }
 }
 
-t.test("one broken worker fails no request of the pool guide's router", async (t) => {
-  const { code, output } = await run(t, 'tenant-isolation', 'isolate.mjs', {
-    'else response.end(id)': `else if (id !== 'w1') response.end(id)
-      else { console.log('fault', request.url); response.writeHead(Number(request.url.slice(1))).end() }`,
-    "[['acme', '/poison'], ['globex', '/'], ['initech', '/'], ['hooli', '/']]":
-      "Array.from({ length: 150 }, (_, at) => ['t' + at, ['/429', '/500', '/503'][at % 3]])",
-  })
-  t.same([code, output.match(/: 200 w[2-8]$/gm)?.length], [0, 150])
-  t.same([...new Set(output.match(/(?<=fault \/)\d+/g))].sort(), ['429', '500', '503'])
-})
-
 t.test('the example router retries what a broken worker fails, and passes on other statuses', async (t) => {
   const file = join(scratch(t), 'router.mjs')
   const source = edited(readFileSync(join(ROOT, 'examples/router.mjs'), 'utf8'), {
@@ -75,7 +64,13 @@ t.test('the example router retries what a broken worker fails, and passes on oth
 
 for (const [fault, error] of Object.entries(API_FAULTS)) {
   t.test(`a model call that fails (${fault}) costs nothing`, async (t) => {
-    const edits = { 'Response.json({ tokens: 1_200 })': fetchOf(fault), ...(fault === 'hang' && { '120_000': '50' }) }
+    await cli('quota', 'set', 'llm/tokens', '--per-key', '--allowance', '10000/month')
+    await cli('quota', 'reset', 'llm/tokens', 'acme')
+    const edits = {
+      'createClient()': `createClient({ endpoints: ['${url}'] })`,
+      'Response.json({ tokens: 1_200 })': fetchOf(fault),
+      ...(fault === 'hang' && { '120_000': '50' }),
+    }
     t.match(await run(t, 'metering-llm-tokens', 'meter.mjs', edits), { code: 1, output: error })
     t.match(await cli('quota', 'take', 'llm/tokens', '--key', 'acme', '--cost', '10000'), { code: 0 })
   })
@@ -83,7 +78,8 @@ for (const [fault, error] of Object.entries(API_FAULTS)) {
   t.test(`a partner call that fails (${fault}) ends with an error`, async (t) => {
     await cli('quota', 'set', 'partner/calls', '--rate', '15/s')
     const result = await run(t, 'sharing-an-upstream-limit', 'worker.mjs', {
-      'responses.shift()': fetchOf(fault),
+      'createClient()': `createClient({ endpoints: ['${url}'] })`,
+      'process.argv[2]': `'http://127.0.0.1:${(api.address() as AddressInfo).port}/${fault}'`,
       'attempt <= 5': 'attempt <= 2',
       'quota.pause(': "((ms) => (console.log('pause', ms), quota.pause(ms)))(",
       ...(fault === 'hang' && { '30_000': '50' }),

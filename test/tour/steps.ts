@@ -6,12 +6,16 @@
  * |----------------|-----------------------------------------------------------------------------------------------|
  * | `sh`           | runs in the page's shell, and must exit 0                                                     |
  * | `sh server`    | runs in a second shell until it serves. Without one, the page gets a default server           |
+ * | `sh service`   | runs in the background until it listens on port 3000                                          |
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
  * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.soak.ts                    |
  * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
  * | `js sql`, `python sql` | needs a database. Not run here, but by test/client/sql/servers.long.ts                |
  * | `LANG program` | a service or its schema. Not run here, but by a test of its page that uses programs.ts        |
  * | `LANG envoy`   | needs Envoy. Not run here, but by test/deploy/envoy.soak.ts                                   |
+ * | `LANG nest`    | needs the compiled NestJS app. Not run here, but by nestjs.long.ts                            |
+ * | `LANG options` | options for the page's program. Not run here, but by quota-guides.long.ts                     |
+ * | `LANG excerpt` | parts of a file in deploy/gateways/. Not run here; quota-guides.long.ts compares them         |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
  * | `text`         | the output of the previous block                                                              |
@@ -23,13 +27,14 @@ import { type Block, blocksOf } from './blocks.js'
 
 export type Step = Block &
   (
-    | { readonly kind: 'run' | 'serve' | 'clone' | 'kubernetes' | 'output' | 'partial-output' }
+    | { readonly kind: 'run' | 'serve' | 'service' | 'clone' | 'kubernetes' | 'output' | 'partial-output' }
     | { readonly kind: 'file'; readonly name: string }
   )
 
 const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map([
   ['sh', 'run'],
   ['sh server', 'serve'],
+  ['sh service', 'service'],
   ['sh clone', 'clone'],
   ['sh kubernetes', 'kubernetes'],
   ['sh host', null],
@@ -38,6 +43,13 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['js program', null],
   ['python program', null],
   ['sql program', null],
+  ['ts program', null],
+  ['sh nest', null],
+  ['text nest', null],
+  ['js options', null],
+  ['python options', null],
+  ['nginx excerpt', null],
+  ['caddyfile excerpt', null],
   ['sh envoy', null],
   ['yaml envoy', null],
   ['text envoy', null],

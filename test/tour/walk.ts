@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
@@ -23,9 +24,8 @@ const PATIENT = [
   [/\b2\/m\b/g, '2/h'],
   [/\?header=x-api-key/g, '$&&timeoutMs=10000'],
   [/leasehold recover etcd$/gm, '$& --wait 100s'],
-  // These two must also pass, so the test waits for them.
+  // This one must also pass, so the test waits for it.
   [/ttl: '2s'/g, "ttl: '5s'"],
-  [/'retry-after': '1'/g, "'retry-after': '5'"],
 ] as const
 /** A preload, because `leasehold dev` passes no LEASEHOLD_ variable on to its members. */
 const SET_STABLE_LEADER = `data:text/javascript,Object.assign(process.env,${encodeURI(JSON.stringify(STABLE_LEADER))})`
@@ -73,6 +73,47 @@ export async function startServer(text: string, cwd: string, env: NodeJS.Process
     throw error
   })
   return running
+}
+
+/** Moves a page's own service from port 3000 to `port`, and lengthens the timeouts of its rate limits and requests. */
+export function adaptService(text: string, port: number): string {
+  return text
+    .replaceAll(/(127\.0\.0\.1:|port[:=]? ?|listen\()3000\b/g, `$1${port}`)
+    .replaceAll("timeout: '2s'", "timeout: '1m'")
+    .replaceAll(/\b(wait|timeout)=\d(?=[,)])/g, '$1=60')
+}
+
+/** Whether a loopback port accepts connections. It sends no request, which a rate limit would count. */
+export async function isListening(port: number): Promise<boolean> {
+  const socket = connect(port, '127.0.0.1')
+  try {
+    await once(socket, 'connect')
+    return true
+  } catch {
+    return false
+  } finally {
+    socket.destroy()
+  }
+}
+
+/** Runs a page's own service until the test ends, and resolves once it listens. */
+async function startService(t: Test, text: string, port: number, cwd: string, env: NodeJS.ProcessEnv): Promise<void> {
+  const service = spawn('bash', ['-c', text], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
+  let output = ''
+  for (const stream of [service.stdout, service.stderr]) {
+    stream.setEncoding('utf8').on('data', (some: string) => {
+      output += some
+    })
+  }
+  const running = { process: service, output: () => output }
+  t.teardown(async () => {
+    if (!t.passing()) console.error(`output of ${text}:\n${output}`)
+    await kill(running)
+  })
+  await waitFor(`"${text}" listens`, () => {
+    if (ended(running)) throw new Error(`"${text}" ended: ${output}`)
+    return isListening(port)
+  })
 }
 
 /** Returns the reason to skip a page whose examples need a program that is missing, or false if they can run. */
@@ -124,12 +165,14 @@ export async function createWorkspace(): Promise<Workspace> {
     LEASEHOLD_LISTEN: `127.0.0.1:${port}`,
     LEASEHOLD_URL: `http://127.0.0.1:${port}`,
     NODE_OPTIONS: `--import ${SET_STABLE_LEADER}`,
+    PYTHONPATH: join(ROOT, 'python/src'),
+    PYTHONDONTWRITEBYTECODE: '1',
     USER: 'you',
   }
   return { folder, env, adapt }
 }
 
-async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void> {
+export async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void> {
   const { folder, env, adapt } = await createWorkspace()
   t.teardown(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
   if (steps.some(({ text }) => text.includes('/month'))) {
@@ -146,10 +189,11 @@ async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void
   })
   if (server !== null) await waitFor('the server is ready', async () => (await fetch(`${env.LEASEHOLD_URL}/readyz`)).ok)
 
+  const [servicePort] = steps.some(({ kind }) => kind === 'service') ? await freePorts(1) : []
   let printed: () => string = () => ''
   for (const step of steps) {
     const at = `${page}:${step.line}`
-    const text = adapt(step.text)
+    const text = adapt(servicePort === undefined ? step.text : adaptService(step.text, servicePort))
     if (step.kind === 'file') writeFileSync(join(folder, step.name), `${text}\n`)
     else if (step.kind === 'output') t.equal(normalize(printed()), normalize(text), `${at} is the output`)
     else if (step.kind === 'partial-output') {
@@ -160,6 +204,9 @@ async function walk(t: Test, page: string, steps: readonly Step[]): Promise<void
       server = await startServer(text, folder, env)
       printed = server.output
       t.pass(`${at} serves`)
+    } else if (step.kind === 'service') {
+      await startService(t, text, servicePort!, folder, env)
+      t.pass(`${at} listens`)
     } else {
       const { output, code } = await terminal.run(text)
       printed = () => output

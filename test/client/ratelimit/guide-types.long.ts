@@ -1,4 +1,4 @@
-/** The guide to fetch handlers passes strict TypeScript, against stand-ins for the types of Next.js. */
+/** The Next.js route of the guide to fetch handlers passes strict TypeScript, against stand-ins for Next.js's types. */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

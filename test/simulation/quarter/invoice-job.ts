@@ -1,10 +1,10 @@
-/** Runs the invoice job of the plans guide from the page's own text, with a simulated date, file and client. */
+/** Runs the invoice job of the invoices guide from the page's own text, with a simulated date, file and client. */
 import { readFileSync } from 'node:fs'
 import type { Client } from '@leasehold/client'
 import { blocksOf } from '../../tour/blocks.js'
 import type { Invoice } from './audit.js'
 
-const GUIDE = new URL('../../../../docs/guides/plans-and-tiers.md', import.meta.url)
+const GUIDE = new URL('../../../../docs/guides/invoices.md', import.meta.url)
 /** Small, so that the job must follow `next`. */
 const PAGE_KEYS = 4
 

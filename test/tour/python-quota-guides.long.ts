@@ -1,0 +1,36 @@
+/** Follows the guides to quotas and pools as a Python user would, and expects the same output as from Node.js. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from '#tap'
+import { blocksOf } from './blocks.js'
+import { ROOT, stepsOfPage } from './pages.js'
+import { modulesMissing } from './programs.js'
+import { walk } from './walk.js'
+
+/** Each guide, and the modules that its program needs. */
+const GUIDES = {
+  'rate-limit-an-api': ['fastapi', 'uvicorn'],
+  'login-protection': ['flask'],
+  'plans-and-tiers': [],
+  subscriptions: [],
+  invoices: [],
+  'metering-llm-tokens': [],
+  'sharing-an-upstream-limit': ['httpx'],
+  'tenant-isolation': ['flask', 'httpx'],
+}
+/** Removing this from a line leaves the command for Python. */
+const NODE_COMMAND = /^node .*# or: /m
+
+t.jobs = 2
+for (const [guide, modules] of Object.entries(GUIDES)) {
+  const page = `docs/guides/${guide}.md`
+  const skip = modulesMissing(...modules)
+  t.test(`the Python program in ${page} works`, { skip }, async (t) => {
+    const markdown = readFileSync(join(ROOT, page), 'utf8')
+    const program = blocksOf(markdown).find(({ language, note }) => language === 'python' && note === 'program')!
+    const name = /^# (\S+\.py)\n/.exec(program.text)![1]!
+    const steps = stepsOfPage(page).map((step) => ({ ...step, text: step.text.replace(NODE_COMMAND, '') }))
+    t.match(markdown, NODE_COMMAND, 'the page has a command for Python')
+    await walk(t, page, [{ ...program, kind: 'file', name }, ...steps])
+  })
+}
