@@ -16,6 +16,7 @@ COPY protocol protocol
 COPY server server
 COPY client client
 COPY console console
+COPY docs/operations/runbook.md docs/operations/
 COPY packaging packaging
 COPY scripts/build.mjs scripts/
 RUN node scripts/build.mjs --force

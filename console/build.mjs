@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 import { licenseNotices } from '../packaging/licenses.mjs'
+import { readRunbook } from './read-runbook.mjs'
 
 const outdir = join(import.meta.dirname, '../server/dist/http/console-assets')
 
@@ -12,6 +13,7 @@ const { metafile } = await build({
   outdir,
   metafile: true,
   loader: { '.html': 'copy', '.svg': 'copy' },
+  define: { RUNBOOK: JSON.stringify(readRunbook()) },
   bundle: true,
   minify: true,
   format: 'esm',

@@ -15,6 +15,8 @@ import { parseArgs } from 'node:util'
 
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 const OUTPUTS = ['dist/cli/main.js', ...WORKSPACES.map((name) => `${name}/dist/tsconfig.tsbuildinfo`)]
+/** The sources outside the workspaces and `packaging`. The console includes the runbook. */
+const OTHER_SOURCES = ['package-lock.json', 'tsconfig.base.json', 'docs/operations/runbook.md']
 const TSC = 'node_modules/typescript/bin/tsc'
 /** npm writes this list of packages at the end of an install. */
 const INSTALLED = 'node_modules/.package-lock.json'
@@ -40,7 +42,7 @@ function sourcesIn(folder) {
 }
 
 function fingerprint() {
-  const sources = ['package-lock.json', 'tsconfig.base.json', ...[...WORKSPACES, 'packaging'].flatMap(sourcesIn)]
+  const sources = [...OTHER_SOURCES, ...[...WORKSPACES, 'packaging'].flatMap(sourcesIn)]
   return sources.map((path) => `${path} ${statSync(path).ctimeMs}\n`).join('')
 }
 

@@ -93,7 +93,7 @@ function report(poll: object, error: ApiError | undefined): void {
 }
 
 /** An error that currently keeps some part of the page from being updated, if there is one. */
-export function useOutage(): ApiError | undefined {
+export function useFailure(): ApiError | undefined {
   const [error, setError] = useState<ApiError | undefined>(undefined)
   useEffect(() => {
     listeners.add(setError)

@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { type Params, query } from '../api/request.js'
 import { rememberFilters } from './filters.js'
 
-export type Section = 'overview' | 'jobs' | 'leases' | 'quotas' | 'pools' | 'history'
+export type Section = 'overview' | 'jobs' | 'leases' | 'quotas' | 'pools' | 'history' | 'runbook'
 
 export interface Route {
   readonly section: string
@@ -18,7 +18,7 @@ export interface ViewProps {
 export const href = (section: Section, params: Params = {}): string => `#/${section}${query(params)}`
 
 /** In these sections, the parameter `name` selects a detail page. In any other, it is a filter like the rest. */
-const WITH_DETAILS: readonly string[] = ['jobs', 'leases', 'quotas', 'pools'] satisfies Section[]
+const WITH_DETAILS: readonly string[] = ['jobs', 'leases', 'quotas', 'pools', 'runbook'] satisfies Section[]
 
 /** The name whose detail page the route shows, if it shows one. */
 export const detailOf = ({ section, params }: Route): string | undefined =>

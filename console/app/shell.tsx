@@ -1,12 +1,12 @@
 /** The frame around every view: the cluster's name, navigation, identity, theme, time zone, and whether the data is live. */
 import type { JSX } from 'preact'
-import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
+import { useContext, useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { getCredential } from '../api/credential.js'
-import type { ApiError } from '../api/request.js'
 import { ActionHost } from '../ui/action.js'
 import { Icon } from '../ui/icon.js'
 import { Empty, Page } from '../ui/layout.js'
 import { Notice } from '../ui/notice.js'
+import { OutageNotice } from '../ui/outage-notice.js'
 import { Text } from '../ui/text.js'
 import { getTimeZone } from '../ui/time-zone.js'
 import { History } from '../views/history/history.js'
@@ -15,29 +15,32 @@ import { Leases } from '../views/leases/leases.js'
 import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
 import { Quotas } from '../views/quotas/quotas.js'
+import { Runbook } from '../views/runbook/runbook.js'
 import { withFilters } from './filters.js'
 import { type Identity, useClusterName } from './identity.js'
 import { keepFocus } from './keep-focus.js'
 import { detailOf, href, type Route, type Section, useRoute, type ViewProps } from './route.js'
 import { ThemeButton } from './theme.js'
 import { TimeZoneSwitch } from './time-zone-switch.js'
+import { OutageContext } from './use-outage.js'
 
-const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) => JSX.Element }[] = [
-  { id: 'overview', title: 'Overview', View: Overview },
-  { id: 'jobs', title: 'Jobs', View: Jobs },
-  { id: 'leases', title: 'Leases', View: Leases },
-  { id: 'quotas', title: 'Quotas', View: Quotas },
-  { id: 'pools', title: 'Pools', View: Pools },
-  { id: 'history', title: 'History', View: History },
-]
+const SECTIONS: readonly { id: Exclude<Section, 'runbook'>; title: string; View: (props: ViewProps) => JSX.Element }[] =
+  [
+    { id: 'overview', title: 'Overview', View: Overview },
+    { id: 'jobs', title: 'Jobs', View: Jobs },
+    { id: 'leases', title: 'Leases', View: Leases },
+    { id: 'quotas', title: 'Quotas', View: Quotas },
+    { id: 'pools', title: 'Pools', View: Pools },
+    { id: 'history', title: 'History', View: History },
+  ]
 
 interface Props {
   readonly identity: Identity
-  readonly outage: ApiError | undefined
   readonly onSignOut: () => void
 }
 
-export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
+export function Shell({ identity, onSignOut }: Props): JSX.Element {
+  const outage = useContext(OutageContext)
   const route = useRoute()
   // A change renders the view again, with its times in the new zone.
   const [, onZoneChange] = useState(getTimeZone)
@@ -92,11 +95,7 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
         <TimeZoneSwitch onChange={onZoneChange} />
       </header>
       <main ref={main} tabIndex={-1}>
-        {outage !== undefined && (
-          <div class="outage">
-            <Notice tone="bad">What you see may be out of date: {outage.message}. Retrying.</Notice>
-          </div>
-        )}
+        <OutageNotice>{route.section !== 'runbook' && 'What you see may be out of date. '}Retrying.</OutageNotice>
         <Content key={page} route={route} />
         <ActionHost />
       </main>
@@ -107,7 +106,13 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
 function Content({ route }: { route: Route }): JSX.Element {
   const [error] = useErrorBoundary(console.error)
   const section = SECTIONS.find(({ id }) => id === route.section)
-  if (error !== undefined) return <Notice tone="bad">This view failed: {String(error)}. Reload the page.</Notice>
+  if (error !== undefined)
+    return (
+      <Notice tone="bad" runbook={null}>
+        This view failed: {String(error)}. Reload the page.
+      </Notice>
+    )
+  if (route.section === 'runbook') return <Runbook params={route.params} />
   if (section !== undefined) return <section.View params={route.params} />
   return (
     <Page title="Page not found">

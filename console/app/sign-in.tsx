@@ -5,6 +5,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { getCredential } from '../api/credential.js'
 import type { ApiError } from '../api/request.js'
 import { Notice } from '../ui/notice.js'
+import { OutageNotice } from '../ui/outage-notice.js'
 
 interface Props {
   readonly rejection: ApiError
@@ -32,11 +33,16 @@ export function SignIn({ rejection, onSubmit }: Props): JSX.Element {
         <h1>Sign in to Leasehold</h1>
         {/* The cluster's name is only for those who have signed in. */}
         <p class="muted">{location.host}</p>
+        <OutageNotice>Retrying.</OutageNotice>
         <label class="field">
           <span>API key or JWT</span>
           <input ref={input} type="password" autocomplete="off" required />
         </label>
-        {problem !== null && <Notice tone="bad">{problem}</Notice>}
+        {problem !== null && (
+          <Notice tone="bad" runbook={null}>
+            {problem}
+          </Notice>
+        )}
         <button type="submit" class="primary">
           Sign in
         </button>

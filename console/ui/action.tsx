@@ -81,7 +81,11 @@ export function ActionHost(): JSX.Element {
     <>
       {action !== null && <Confirmation action={action} onOutcome={setOutcome} onClose={() => setAction(null)} />}
       <div class="toast" aria-live="polite">
-        {outcome !== null && <Notice tone={outcome.tone}>{outcome.message}</Notice>}
+        {outcome !== null && (
+          <Notice tone={outcome.tone} runbook={null}>
+            {outcome.message}
+          </Notice>
+        )}
       </div>
     </>
   )
@@ -170,7 +174,7 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
           />
         </label>
         {problem !== null && (
-          <Notice tone="bad">
+          <Notice tone="bad" runbook={null}>
             {problem}
             {isUnresolved && action.onceFor !== undefined && '. Retrying is safe: it takes effect only once.'}
           </Notice>

@@ -100,7 +100,11 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'client/testing': policy(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
   // Runs in a browser, and reaches the server only through its HTTP API.
   console: policy([], ['@leasehold/server/bodies'], ['preact', 'preact/*', 'uplot', '@noble/hashes/*']),
-  'console/build.mjs': { ...policy(['packaging'], [], ['esbuild', 'node:*']), deepImports: true },
+  'console/build.mjs': {
+    ...policy(['packaging', 'console/read-runbook.mjs'], [], ['esbuild', 'node:*']),
+    deepImports: true,
+  },
+  'console/read-runbook.mjs': policy([], [], ['marked', 'node:*']),
   // An example imports only what a user can.
   examples: policy([], [], ['leasehold', 'node:*']),
   // The chart's scripts are passed to `node --eval`.

@@ -1,13 +1,16 @@
 /** The History view: the events of a time range, filtered by name, type and principal. */
 import { mergeClusterEvents, splitTypeFilter } from '@leasehold/protocol'
 import type { JSX } from 'preact'
-import { useState } from 'preact/hooks'
+import { useContext, useState } from 'preact/hooks'
 import { type ApiError, query } from '../../api/request.js'
 import { serverNow } from '../../api/server-clock.js'
 import { useMay } from '../../app/identity.js'
+import { explainFailure } from '../../app/outage.js'
 import { href, type ViewProps } from '../../app/route.js'
+import { OutageContext, useEnd } from '../../app/use-outage.js'
 import { formatCount, formatNumber, visible } from '../../ui/format.js'
 import { Card, Empty, Meter, Page } from '../../ui/layout.js'
+import { NoData, useBlockingOutage } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
 import { Pager } from '../../ui/table.js'
 import { Time } from '../../ui/time.js'
@@ -22,6 +25,8 @@ const CLUSTER_EVENTS_SHOWN = 5
 
 export function History({ params }: ViewProps): JSX.Element {
   const [refreshes, setRefreshes] = useState(0)
+  // A search is not polled, and one that ran during an outage has failed or may be incomplete.
+  useEnd(useContext(OutageContext) !== undefined, () => setRefreshes(refreshes + 1))
   const may = useMay()
   const { last, since, until, order, type } = params
   const search = useSearch(
@@ -70,6 +75,8 @@ export function History({ params }: ViewProps): JSX.Element {
 function Results({ search, params }: { search: Search } & ViewProps): JSX.Element {
   const { after, order, type, prefix, principal, holder } = params
   const { cluster, found, error, isStopped = false, stop } = search
+  const outage = useBlockingOutage({ data: found, error })
+  if (outage?.blocksReads) return <NoData outage={outage} />
   if (found === undefined && error === undefined) return <p class="loading">Loading…</p>
   const isRunning = found?.isComplete === false && error === undefined && !isStopped
   const { clusterTypes } = splitTypeFilter(type || undefined)
@@ -107,12 +114,21 @@ function Results({ search, params }: { search: Search } & ViewProps): JSX.Elemen
   )
 }
 
-function Failure({ error: { code, message } }: { error: ApiError }): JSX.Element {
+function Failure({ error }: { error: ApiError }): JSX.Element {
+  const { code, message } = error
   if (code === 'CURSOR_COMPACTED')
-    return <Notice tone="warn">The events of this page are no longer available. Go to the first page.</Notice>
+    return (
+      <Notice tone="warn" runbook={null}>
+        The events of this page are no longer available. Go to the first page.
+      </Notice>
+    )
   if (code === 'FORBIDDEN')
     return <Empty title="Your roles do not allow this">{visible(message)}. Ask an administrator.</Empty>
-  return <Notice tone="bad">The search did not finish: {visible(message)}</Notice>
+  return (
+    <Notice tone="bad" runbook={explainFailure(error).runbook}>
+      The search did not finish: {visible(message)}
+    </Notice>
+  )
 }
 
 function Missing({ found: { trimmedBefore, gaps } }: { found: Found }): JSX.Element {
@@ -125,7 +141,7 @@ function Missing({ found: { trimmedBefore, gaps } }: { found: Found }): JSX.Elem
         </Notice>
       )}
       {gaps.length > 0 && (
-        <Notice tone="warn">
+        <Notice tone="warn" runbook="history-incomplete">
           This member lacks{' '}
           {formatCount(
             gaps.reduce((sum, { first, last }) => sum + last - first + 1, 0),

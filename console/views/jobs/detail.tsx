@@ -60,7 +60,7 @@ function Findings({ job }: { job: Job }): JSX.Element {
   return (
     <div class="findings">
       {job.workersFailing && (
-        <Notice tone="bad">
+        <Notice tone="bad" runbook="partition-workers-failing">
           <strong>Workers keep crashing, or nothing succeeds on one of them.</strong>{' '}
           {lastError?.slot === null && (
             <>
@@ -71,13 +71,13 @@ function Findings({ job }: { job: Job }): JSX.Element {
         </Notice>
       )}
       {job.overdue && (
-        <Notice tone="warn">
+        <Notice tone="warn" runbook="job-overdue">
           <strong>No run has succeeded in the last {formatDuration(expectEveryMs!)}.</strong> Leasehold does not start
           jobs{job.failing ? '.' : ': check that its scheduler still does.'}
         </Notice>
       )}
       {isAbandoned(job) && (
-        <Notice tone="warn">
+        <Notice tone="warn" runbook="leader-or-partitions-unowned">
           <strong>{kind === 'group' ? 'No partition has an owner.' : 'Nobody is the leader.'}</strong> If this lasts,
           check that its processes are running. If it is retired, delete its records.
         </Notice>

@@ -1,5 +1,6 @@
 /** The words and tones for the outcomes of jobs, leaders and partition groups, and the order of a group's partitions. */
 import type { Body } from '@leasehold/server/bodies'
+import type { Anchor } from '../../app/runbook-anchors.js'
 import { formatCount, formatDuration, formatNumber } from '../../ui/format.js'
 
 export type JobSummary = Body<'JobSummary'>
@@ -42,6 +43,12 @@ export const explainError = (error: string): string | undefined => CLUSTER_ERROR
 export const isAbandoned = ({ unowned, heldCount }: JobSummary): boolean => unowned && heldCount === 0
 
 export const needsAttention = (job: JobSummary): boolean => job.failing || job.overdue || isAbandoned(job)
+
+/** The runbook's entry for the most urgent problem of a job that needs attention. */
+export function runbookOf({ kind, failing, overdue }: JobSummary): Anchor {
+  if (failing) return kind === 'job' ? 'job-failing' : 'leader-or-partitions-failing'
+  return overdue ? 'job-overdue' : 'leader-or-partitions-unowned'
+}
 
 /** The conditions to show, the most urgent first. Never empty. */
 export function conditionsOf(job: JobSummary): Condition[] {

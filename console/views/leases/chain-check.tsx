@@ -54,7 +54,9 @@ export function ChainCheck({ feed, mayReadAll }: { feed: Feed; mayReadAll: boole
       </p>
       {isRunning && <Meter fraction={check.fraction}>{formatCount(check.events, 'event')} verified</Meter>}
       {check.state === 'stopped' && (
-        <Notice tone="warn">The check did not finish, so it proves nothing: {check.why}.</Notice>
+        <Notice tone="warn" runbook={null}>
+          The check did not finish, so it proves nothing: {check.why}.
+        </Notice>
       )}
       {check.state === 'done' && <Result result={check.result} />}
     </Card>
@@ -68,7 +70,7 @@ function Result({
 }): JSX.Element {
   if (broken !== null)
     return (
-      <Notice tone="bad">
+      <Notice tone="bad" runbook="history-damaged">
         The chain is broken at event {broken.seq}: {visible(broken.why)}. Nothing from there on is verified. To tell
         whether storage or this connection is at fault, run <code>leasehold history --verify</code> against each member.
       </Notice>

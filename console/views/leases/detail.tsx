@@ -63,7 +63,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
   return (
     <Page title={name} parent={{ title: 'Leases', href: href('leases') }} badges={badges}>
       {feed !== undefined && feed.altered.length > 0 && (
-        <Notice tone="bad">
+        <Notice tone="bad" runbook="history-damaged">
           Do not trust this history: event {feed.altered[0]} does not match its hash
           {feed.altered.length > 1 && `, nor do ${formatNumber(feed.altered.length - 1)} more`}. It was altered in
           storage or in transit.

@@ -1,4 +1,7 @@
 /** Describes the cluster's health in plain sentences. Screen readers announce each change, so figures are rare. */
+
+import { explainUnready } from '../../app/outage.js'
+import { type Anchor, anchorOfProblem } from '../../app/runbook-anchors.js'
 import { formatNumber } from '../../ui/format.js'
 import { type Activity, type Cluster, LAG_MAX, type Member, stateOf } from './cluster.js'
 
@@ -15,6 +18,7 @@ export interface Finding {
   readonly summary: string
   /** The consequence, or what to do. Backticks enclose commands. */
   readonly advice?: string
+  readonly runbook: Anchor | null
 }
 
 /** Everything that is wrong, worst first, or that all is well. Without `activity`, it never claims that all is well. */
@@ -42,8 +46,9 @@ const sentence = (text: string): string => `${text.replace(/\.$/, '')}.`
 
 function allIsWell({ leader, members }: Cluster): Finding {
   const summary = "All is well with the cluster's members."
-  if (members.length === 1) return { tone: 'good', summary, advice: `${leader} is serving as the only member.` }
-  return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} are reachable.` }
+  if (members.length === 1)
+    return { tone: 'good', summary, advice: `${leader} is serving as the only member.`, runbook: null }
+  return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} are reachable.`, runbook: null }
 }
 
 function* availability({ leader, members, etcd }: Cluster, activity: Activity | undefined): Iterable<Finding> {
@@ -60,47 +65,67 @@ function* availability({ leader, members, etcd }: Cluster, activity: Activity | 
         ? `This member reaches ${live} of ${voters.length} voters, and a quorum is ${quorum}.`
         : 'An election normally takes a few seconds.'
     const effect = 'Leases cannot be granted or renewed.'
-    yield { tone: 'bad', summary: 'There is no leader.', advice: etcd?.problem ? effect : `${effect} ${cause}` }
+    const summary = 'There is no leader.'
+    if (etcd?.problem) yield { tone: 'bad', summary, advice: effect, runbook: 'etcd-down' }
+    else yield { tone: 'bad', summary, advice: `${effect} ${cause}`, runbook: 'no-leader' }
   }
   const problem = etcd?.problem
   if (problem && !activity?.problems.some(({ code, detail }) => code.startsWith('ETCD_') && detail.includes(problem)))
-    yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(problem) }
+    yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(problem), runbook: 'etcd-down' }
   const atRisk = votes && leader !== null && live === quorum
   if (unreachable.length > 0) {
     const advice = atRisk ? 'One more failure loses the quorum.' : 'Check the process and the network between members.'
-    yield { tone: 'warn', summary: `${are(unreachable)} unreachable.`, advice }
+    const runbook = votes ? 'voter-unreachable' : 'member-down'
+    yield { tone: 'warn', summary: `${are(unreachable)} unreachable.`, advice, runbook }
   } else if (atRisk) {
-    yield { tone: 'warn', summary: 'One failure loses the quorum.', advice: 'Add a third voter.' }
+    yield {
+      tone: 'warn',
+      summary: 'One failure loses the quorum.',
+      advice: 'Add a third voter.',
+      runbook: 'too-few-voters',
+    }
   }
-  if (unknown.length > 0) yield { tone: 'warn', summary: `The state of ${names(unknown)} is not known yet.` }
+  if (unknown.length > 0)
+    yield { tone: 'warn', summary: `The state of ${names(unknown)} is not known yet.`, runbook: 'member-not-reporting' }
 }
 
 function* replication(cluster: Cluster): Iterable<Finding> {
   const behind = cluster.members.filter((member) => stateOf(member, cluster) === 'Behind')
   if (behind.length > 0) {
     const summary = `${are(behind)} more than ${formatNumber(LAG_MAX)} log entries behind.`
-    yield { tone: 'warn', summary, advice: 'If the lag does not shrink, check the disk and the network.' }
+    yield {
+      tone: 'warn',
+      summary,
+      advice: 'If the lag does not shrink, check the disk and the network.',
+      runbook: 'member-lagging',
+    }
   }
   for (const { id } of cluster.members.filter(({ voter }) => !voter)) {
     const replaces = cluster.members.some((other) => other.voter && other.id === id)
     const advice = `Once it has caught up, run \`leasehold cluster ${replaces ? 'replace' : 'promote'} ${id}\`.`
-    yield { tone: 'warn', summary: `${id} is a learner, and does not count toward the quorum.`, advice }
+    yield {
+      tone: 'warn',
+      summary: `${id} is a learner, and does not count toward the quorum.`,
+      advice,
+      runbook: 'too-few-voters',
+    }
   }
 }
 
 function* formats({ format, members }: Cluster): Iterable<Finding> {
+  const runbook = 'upgrade-incomplete'
   const current = members.filter((member) => member.format !== null && member.format <= format)
   const holders = current.filter(({ holdsFormat }) => holdsFormat)
   const late = holders.filter((member) => member.format! < format)
   if (late.length > 0) {
     const summary = `Data format ${format} is already above the one held by ${names(late)}.`
-    yield { tone: 'warn', summary, advice: 'A rollback is no longer possible. Remove `--hold-format`.' }
+    yield { tone: 'warn', summary, advice: 'A rollback is no longer possible. Remove `--hold-format`.', runbook }
   } else if (holders.length > 0) {
     const summary = `Data format ${format} is held by ${names(holders)}.`
-    yield { tone: 'info', summary, advice: 'To finish the upgrade, restart without `--hold-format`.' }
+    yield { tone: 'info', summary, advice: 'To finish the upgrade, restart without `--hold-format`.', runbook }
   } else if (current.length > 0 && members.some((member) => (member.format ?? 0) > format)) {
     const advice = `Features of newer data formats are unavailable until ${are(current)} upgraded.`
-    yield { tone: 'warn', summary: 'An upgrade is incomplete.', advice }
+    yield { tone: 'warn', summary: 'An upgrade is incomplete.', advice, runbook }
   }
 }
 
@@ -109,21 +134,27 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
   const silent = cluster.members.filter(({ id, reached }) => reached === true && !members.includes(id))
   if (silent.length > 0) {
     const advice = 'The cause may be a stalled process or an older version. The charts are incomplete.'
-    yield { tone: 'warn', summary: `${are(silent)} connected, but not reporting.`, advice }
+    yield {
+      tone: 'warn',
+      summary: `${are(silent)} connected, but not reporting.`,
+      advice,
+      runbook: 'member-not-reporting',
+    }
   }
   if (series.rejected.slice(-Math.ceil(RECENT_MS / stepMs)).some((rate) => rate > 0)) {
     const rejected = `In the last ${RECENT_MS / 1_000} s, requests were rejected`
     if (cluster.election && cluster.election.ageMs < RECENT_MS + SERIES_LAG_MS) {
       const advice = `${rejected}. Some miss their deadlines in any election; if it continues, the cause is overload.`
-      yield { tone: 'warn', summary: 'A new leader was just elected.', advice }
+      yield { tone: 'warn', summary: 'A new leader was just elected.', advice, runbook: 'leader-changes' }
     } else {
       const advice = `${rejected} because of overload or a capacity limit.`
-      yield { tone: 'warn', summary: 'The cluster is shedding load.', advice }
+      yield { tone: 'warn', summary: 'The cluster is shedding load.', advice, runbook: 'overloaded' }
     }
   }
   for (const { severity, code, detail } of problems) {
     if (cluster.leader === null && code === 'NOT_READY' && detail.includes('no leader')) continue
     const [summary = '', ...rest] = sentence(detail).split(/(?<=[.:]) /)
-    yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' ') }
+    const runbook = (code === 'NOT_READY' && explainUnready(detail)?.runbook) || anchorOfProblem(code)
+    yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' '), runbook }
   }
 }

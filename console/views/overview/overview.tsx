@@ -63,8 +63,8 @@ function Status({ jobs }: { jobs: JobsPoll }): JSX.Element {
 function Findings({ findings }: { findings: readonly Finding[] }): JSX.Element {
   return (
     <section class="findings" aria-label="Health">
-      {findings.map(({ tone, summary, advice = '' }) => (
-        <Notice key={summary + advice} tone={tone}>
+      {findings.map(({ tone, summary, advice = '', runbook }) => (
+        <Notice key={summary + advice} tone={tone} runbook={runbook}>
           <strong>{visible(summary)}</strong>{' '}
           {visible(advice)
             .split('`')

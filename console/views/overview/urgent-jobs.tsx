@@ -8,9 +8,10 @@ import { IdentityContext } from '../../app/identity.js'
 import { href } from '../../app/route.js'
 import { formatCount } from '../../ui/format.js'
 import { Card } from '../../ui/layout.js'
+import { NoData, useBlockingOutage } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
 import { JobTable } from '../jobs/job-table.js'
-import { countUrgent, needsAttention } from '../jobs/model.js'
+import { countUrgent, needsAttention, runbookOf } from '../jobs/model.js'
 import { StaleNote } from '../jobs/parts.js'
 
 const SHOWN = 5
@@ -20,10 +21,13 @@ const INTERVAL_MS = 15_000
 
 export type JobsPoll = Poll<Body<'JobPage'>>
 
-export function useUrgentJobs(): JobsPoll {
+function useMayReadJobs(): boolean {
   const { access, rules } = useContext(IdentityContext)
-  const mayRead = access === 'off' || rules.some(({ verbs }) => verbs.includes('lease:read'))
-  const resource = mayRead ? `jobs${query({ limit: COUNTED })}` : null
+  return access === 'off' || rules.some(({ verbs }) => verbs.includes('lease:read'))
+}
+
+export function useUrgentJobs(): JobsPoll {
+  const resource = useMayReadJobs() ? `jobs${query({ limit: COUNTED })}` : null
   return usePoll(resource, { intervalMs: INTERVAL_MS, toleratesOlderMember: true })
 }
 
@@ -32,7 +36,10 @@ export function JobsNotice({ poll: { data } }: { poll: JobsPoll }): JSX.Element 
   const counts = data === undefined ? [] : countUrgent(data)
   if (counts.length === 0) return null
   return (
-    <Notice tone={counts[0]!.status === 'failing' ? 'bad' : 'warn'}>
+    <Notice
+      tone={counts[0]!.status === 'failing' ? 'bad' : 'warn'}
+      runbook={runbookOf(data!.jobs.find(needsAttention)!)}
+    >
       <strong>Some work needs attention:</strong>{' '}
       {counts.map(({ status, text }, index) => (
         <Fragment key={status}>
@@ -47,6 +54,14 @@ export function JobsNotice({ poll: { data } }: { poll: JobsPoll }): JSX.Element 
 
 /** Renders nothing unless outcomes are recorded. Partitions that may only be moving get a note, and no row. */
 export function UrgentJobs({ poll }: { poll: JobsPoll }): JSX.Element | null {
+  const mayRead = useMayReadJobs()
+  const outage = useBlockingOutage(poll)
+  if (mayRead && outage?.blocksReads)
+    return (
+      <Card title="Jobs">
+        <NoData outage={outage} />
+      </Card>
+    )
   const jobs = poll.data?.jobs ?? []
   if (jobs.length === 0) return null
   const urgent = jobs.filter(needsAttention)

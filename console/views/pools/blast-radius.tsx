@@ -58,7 +58,9 @@ export function BlastRadiusCard({ pool, workers, selection, select, selected, te
         </button>
       </div>
       {isFull && (
-        <Notice tone="warn">That is too many workers to list in a URL. Select a zone or all that are down.</Notice>
+        <Notice tone="warn" runbook={null}>
+          That is too many workers to list in a URL. Select a zone or all that are down.
+        </Notice>
       )}
       {lost.size === 0 && (
         <p class="muted">

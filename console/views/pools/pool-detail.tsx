@@ -3,6 +3,7 @@ import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { path, query } from '../../api/request.js'
 import { href, setParams, type ViewProps } from '../../app/route.js'
+import type { Anchor } from '../../app/runbook-anchors.js'
 import { formatCount, formatNumber } from '../../ui/format.js'
 import { Empty, Page } from '../../ui/layout.js'
 import { Loaded } from '../../ui/loaded.js'
@@ -15,13 +16,13 @@ import { TenantShard } from './tenant-shard.js'
 import { type PoolState, usePool, useRevision } from './use-pool.js'
 import { WorkerTiles } from './worker-tiles.js'
 
-const WARNINGS: Readonly<Record<string, readonly [title: string, advice: string]>> = {
-  frozen: ['This pool is frozen', 'So many failures may be a network partition, so no tenant is moved.'],
-  short: ['Some shards are short', 'Start more workers, or remove forgotten ones.'],
-  crowded: ['The zones are unequal', 'Add workers to that zone.'],
-  vacant: ['Some shards have gaps', ''],
-  full: ['New workers are idle', ''],
-  disposed: ['Workers exited without leaving', ''],
+const WARNINGS: Readonly<Record<string, readonly [title: string, advice: string, runbook: Anchor]>> = {
+  frozen: ['This pool is frozen', 'So many failures may be a network partition, so no tenant is moved.', 'pool-frozen'],
+  short: ['Some shards are short', 'Start more workers, or remove forgotten ones.', 'pool-shards-short'],
+  crowded: ['The zones are unequal', 'Add workers to that zone.', 'pool-zones-unequal'],
+  vacant: ['Some shards have gaps', '', 'pool-shards-short'],
+  full: ['New workers are idle', '', 'pool-workers-waiting'],
+  disposed: ['Workers exited without leaving', '', 'pool-shards-short'],
 }
 
 export function PoolDetail({ name, params }: ViewProps & { name: string }): JSX.Element {
@@ -69,7 +70,7 @@ function Content({ pool, workers, params }: PoolState & ViewProps): JSX.Element 
   return (
     <>
       {pool.warnings.map(({ kind, detail }) => (
-        <Notice key={detail} tone={kind === 'frozen' ? 'bad' : 'warn'}>
+        <Notice key={detail} tone={kind === 'frozen' ? 'bad' : 'warn'} runbook={WARNINGS[kind]?.[2] ?? null}>
           <strong>{WARNINGS[kind]?.[0] ?? 'Warning'}.</strong> {detail[0]!.toUpperCase() + detail.slice(1)}.{' '}
           {WARNINGS[kind]?.[1]}
         </Notice>

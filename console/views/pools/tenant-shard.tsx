@@ -52,9 +52,13 @@ function Shard({ pool, workers, explanation }: PoolState & { explanation: Explan
   const isServed = rows.some(({ worker, role }) => role === 'member' && shownState(worker) === 'up')
   return (
     <>
-      {!isServed && <Notice tone="bad">No worker of this shard is available.</Notice>}
+      {!isServed && (
+        <Notice tone="bad" runbook="pool-workers-down">
+          No worker of this shard is available.
+        </Notice>
+      )}
       {explanation.flags.map((flag) => (
-        <Notice key={flag} tone="warn">
+        <Notice key={flag} tone="warn" runbook={flag === 'uneven' ? 'pool-zones-unequal' : 'pool-shards-short'}>
           {FLAGS[flag] ?? flag}
         </Notice>
       ))}

@@ -71,7 +71,7 @@ export function QuotaDetail({ name, params }: ViewProps & { name: string }): JSX
         {(quota) => (
           <>
             {quota.pausedMs !== undefined && (
-              <Notice tone="warn">
+              <Notice tone="warn" runbook="quota-paused">
                 {ancestor ? (
                   <>
                     Its ancestor <QuotaLink name={ancestor} />

@@ -58,10 +58,12 @@ export function IncompleteCounts({ of }: { of: Coverage }): JSX.Element {
   return (
     <>
       {missingMembers !== undefined && (
-        <Notice tone="warn">Takes at {visible(missingMembers.join(', '))} are not counted: no report arrived.</Notice>
+        <Notice tone="warn" runbook="member-not-reporting">
+          Takes at {visible(missingMembers.join(', '))} are not counted: no report arrived.
+        </Notice>
       )}
       {outdatedMembers !== undefined && (
-        <Notice tone="warn">
+        <Notice tone="warn" runbook="upgrade-incomplete">
           Waiting takes at {visible(outdatedMembers.join(', '))} are not counted: an older version does not report them.
         </Notice>
       )}

@@ -8,7 +8,7 @@ import { IdentityContext } from '../../app/identity.js'
 import { setParams, useRoute } from '../../app/route.js'
 import { formatNumber, formatTime } from '../../ui/format.js'
 import { Card } from '../../ui/layout.js'
-import { Loaded } from '../../ui/loaded.js'
+import { Loaded, useBlockingOutage } from '../../ui/loaded.js'
 import { Table } from '../../ui/table.js'
 import { formatPlan } from './model.js'
 import { DenialBadges, QuotaBadges, QuotaLink, Waiting } from './parts.js'
@@ -31,8 +31,10 @@ export function ThrottledQuotas({
   const resource = `quotas${query({ order, prefix, limit: limit + 1 })}`
   const poll = usePoll<Page>(mayRead ? resource : null, { intervalMs: INTERVAL_MS })
   const { data } = poll
+  const isBlocked = useBlockingOutage(poll)?.blocksReads
   // With the other order, the buttons must stay.
-  if (!mayRead || (order === 'throttled' && !data?.quotas.length)) return data ? <NoThrottling page={data} /> : null
+  if (!mayRead || (order === 'throttled' && !isBlocked && !data?.quotas.length))
+    return data ? <NoThrottling page={data} /> : null
   const isCut = data !== undefined && data.quotas.length > limit
   const notes = {
     throttled: isCut ? `The ${limit} most denied in the last 5 minutes` : 'Takes in the last 5 minutes',

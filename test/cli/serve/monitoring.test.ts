@@ -1,5 +1,6 @@
 /** The alert rules and the dashboard use only metrics that exist, and link to a runbook section that exists. */
 import { readFileSync } from 'node:fs'
+import { ANCHORS } from '@leasehold/console/app/runbook-anchors.js'
 import t from '#tap'
 import { scratch, serving } from '../../support/process.js'
 
@@ -46,10 +47,11 @@ t.test('each alert has a summary, a severity and a runbook link', async (t) => {
     )
 })
 
-t.test('every alert links to its own runbook section, and every section has an alert', async (t) => {
+t.test('every alert links to its own runbook section, and every section has an alert or a banner', async (t) => {
   const linked = [...alerts.matchAll(/runbook\.md#(.+)/g)].map(([, anchor]) => anchor!)
   const sections = [...runbook.matchAll(/^## (.+)/gm)].map(([, title]) => title!.toLowerCase().replaceAll(' ', '-'))
-  t.same(linked.sort(), sections.sort())
+  const onlyInConsole = ANCHORS.filter((anchor) => !linked.includes(anchor))
+  t.same([...linked, ...onlyInConsole].sort(), sections.sort())
 })
 
 t.test('each dashboard panel has a description, and queries only the selected cluster', async (t) => {

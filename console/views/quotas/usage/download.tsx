@@ -70,7 +70,9 @@ export function Download({ name, filters, fileName, zone }: Props): JSX.Element 
         </span>
       </div>
       {state.kind === 'failed' && (
-        <Notice tone="bad">The download failed, and nothing was saved: {visible(state.reason)}</Notice>
+        <Notice tone="bad" runbook={null}>
+          The download failed, and nothing was saved: {visible(state.reason)}
+        </Notice>
       )}
     </>
   )

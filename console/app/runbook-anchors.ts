@@ -1,0 +1,59 @@
+/** The entries of docs/operations/runbook.md that banners link to. */
+
+/** By the code of a problem that a member reports. */
+export const PROBLEM_ANCHORS = {
+  AUDIT_AGE_IGNORED: 'audit-age-ignored',
+  BACKUP_OLD: 'backup-missing',
+  CERTIFICATE_EXPIRING: 'certificate-expiring',
+  CLOCK_DIFFERS: 'clock-differs',
+  DISK_LOW: 'disk-nearly-full',
+  DISPLAY_NAME_DIFFERS: 'display-name-differs',
+  ETCD_ALARM: 'etcd-alarm',
+  ETCD_CANNOT_RECONNECT: 'etcd-cannot-reconnect',
+  ETCD_CERTIFICATE_EXPIRING: 'etcd-certificate-expiring',
+  ETCD_COMPACTION_DENIED: 'etcd-compaction-denied',
+  ETCD_DOWN: 'etcd-down',
+  ETCD_ENDPOINT_FAILING: 'etcd-endpoint-failing',
+  ETCD_FILE_LARGE: 'etcd-file-large',
+  ETCD_HALF_FULL: 'etcd-half-full',
+  ETCD_NEARLY_FULL: 'etcd-nearly-full',
+  ETCD_NOT_COMPACTED: 'etcd-not-compacted',
+  ETCD_SIZE_UNKNOWN: 'etcd-size-unknown',
+  JWT_KEYS_FAILING: 'jwt-keys-stale',
+  NOT_READY: 'member-not-ready',
+  POOL_FROZEN: 'pool-frozen',
+  STATE_BUDGET: 'state-budget',
+  USAGE_BUDGET: 'usage-budget',
+} as const
+
+export const ANCHORS = [
+  ...Object.values(PROBLEM_ANCHORS),
+  'history-damaged',
+  'history-incomplete',
+  'job-failing',
+  'job-overdue',
+  'leader-changes',
+  'leader-or-partitions-failing',
+  'leader-or-partitions-unowned',
+  'member-down',
+  'member-lagging',
+  'member-not-reporting',
+  'no-leader',
+  'overloaded',
+  'partition-workers-failing',
+  'pool-shards-short',
+  'pool-workers-down',
+  'pool-workers-waiting',
+  'pool-zones-unequal',
+  'quota-paused',
+  'requests-failing',
+  'too-few-voters',
+  'upgrade-incomplete',
+  'voter-unreachable',
+] as const
+
+export type Anchor = (typeof ANCHORS)[number]
+
+/** Null for a code that only a newer member has. */
+export const anchorOfProblem = (code: string): Anchor | null =>
+  (PROBLEM_ANCHORS as Readonly<Record<string, Anchor>>)[code] ?? null
