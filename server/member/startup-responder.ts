@@ -17,7 +17,10 @@ const RETRY_AFTER_MS = 1_000
 const ACCEPT_MS_MAX = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
 /** A `Refresh` header would not do: at a URL with a fragment, which every view has, browsers send no new request. */
-const RELOADING_PAGE = `<!doctype html><html lang="en"><title>Leasehold</title><p>This member is starting. Retrying.</p>
+const reloadingPage = (status: string): string => `<!doctype html><html lang="en"><title>Leasehold</title>
+<p>The console is not available until this member has started. Retrying.</p>
+<p>Its status: ${status.replace(/[&<]/g, (found) => `&#${found.charCodeAt(0)};`)}</p>
+<p>If this lasts, see docs/operations/runbook.md#member-not-ready.</p>
 <script>setTimeout(() => location.reload(), ${RETRY_AFTER_MS})</script>`
 
 export class StartupResponder {
@@ -115,19 +118,15 @@ export class StartupResponder {
       response.writeHead(200, { ...HEADERS, 'content-type': 'application/json' }).end('{"ok":true}')
       return
     }
+    // Over TLS, only a caller with a valid certificate gets the part after the colon, which names other members.
+    const trusted = this.#tlsPort === null || this.#tlsPort.peerOf(request.socket)?.error === null
+    const status = trusted ? this.#status : this.#status.replace(/:.*/s, '')
     if ((path === '/console' || path === '/console/') && request.headers.accept?.includes('text/html')) {
-      response.writeHead(503, { ...HEADERS, 'content-type': 'text/html; charset=utf-8' }).end(RELOADING_PAGE)
+      response.writeHead(503, { ...HEADERS, 'content-type': 'text/html; charset=utf-8' }).end(reloadingPage(status))
       return
     }
-    // Keys cannot be checked yet, so the error is always retryable. Over TLS, only a caller with a valid certificate
-    // gets the part after the colon, which names other members.
-    const trusted = this.#tlsPort === null || this.#tlsPort.peerOf(request.socket)?.error === null
-    const rejection = problem(
-      'NO_QUORUM',
-      trusted ? this.#status : this.#status.replace(/:.*/s, ''),
-      {},
-      RETRY_AFTER_MS,
-    )
+    // Keys cannot be checked yet, so the error is always retryable.
+    const rejection = problem('NO_QUORUM', status, {}, RETRY_AFTER_MS)
     if (path === '/v1/watch' && acceptsOnlyEventStream(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
       const text = problemAsEventStream(rejection, typeof resumed === 'string' ? resumed : null)

@@ -28,6 +28,9 @@ t.test('a starting member is live but not ready, and reports why', async (t) => 
     const page = await fetch(urlOf(responder) + path, { headers: { accept: 'text/html' } })
     t.same([page.status, (await page.text()).includes('location.reload()')], [503, reloads], `a browser at ${path}`)
   }
+  responder.setStatus('forming: <n2> & n3')
+  const page = await fetch(`${urlOf(responder)}/console/`, { headers: { accept: 'text/html' } })
+  t.match(await page.text(), /forming: &#60;n2> &#38; n3/, 'the page gives the reason, escaped')
   for (const why of ['forming: waiting for n2', 'starting']) {
     responder.setStatus(why)
     const ready = await fetch(`${urlOf(responder)}/readyz`)
