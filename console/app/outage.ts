@@ -23,7 +23,8 @@ export function explainUnready(detail: string): Outage | undefined {
     runbook,
     blocksReads: true,
   })
-  if (detail.includes('etcd is unavailable')) return outage('This member cannot use etcd', 'etcd-down')
+  if (detail.includes('etcd is unavailable'))
+    return outage('This member cannot use etcd', 'etcd-down', detail.replace(/^etcd is unavailable[^:]*: /, ''))
   // Only a member on etcd, which needs no quorum of members, continues with a colon.
   if (detail.startsWith('no leader is known:')) return outage('This member has no leader', 'no-leader')
   if (/^no leader is known|confirm with a quorum/.test(detail))

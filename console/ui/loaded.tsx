@@ -29,6 +29,12 @@ export function NoData({ outage }: { outage: Outage }): JSX.Element {
   return <Empty title="Not available yet; retrying">{outage.summary}.</Empty>
 }
 
+/** Wraps a claim that there are no events. A member reads its history without a quorum, and may then lack the latest. */
+export function UnlessBlocked({ children }: { children: JSX.Element }): JSX.Element {
+  const outage = useContext(OutageContext)
+  return outage?.blocksReads ? <NoData outage={outage} /> : children
+}
+
 /** Renders a poll's data, or the reason why there is none. */
 export function Loaded<T>({ poll, missing, children }: Props<T>): JSX.Element {
   const outage = useBlockingOutage(poll)

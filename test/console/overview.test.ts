@@ -80,10 +80,21 @@ t.test('each state of the cluster gets its sentences', async (t) => {
   for (const [name, [cluster, expected]] of Object.entries(CASES)) t.match(textOf(cluster), expected, name)
 })
 
+t.test('each problem links to the runbook', async (t) => {
+  for (const [name, [cluster]] of Object.entries(CASES))
+    for (const { tone, runbook } of findingsOf(cluster, IDLE)) t.equal(runbook === null, tone === 'good', name)
+})
+
 t.test("etcd's problem is shown once, and its space only if it is known", async (t) => {
   const cluster = clusterOf([{}], { etcd: { ...ETCD, problem: 'the size is unknown' } })
   const problem = { severity: 'critical', code: 'ETCD_SIZE_UNKNOWN', detail: 'On n1, the size is unknown.' } as const
   t.equal(textOf(cluster, { ...IDLE, problems: [problem] }), 'bad: On n1, the size is unknown. ')
+  const down = clusterOf([{}], { leader: null, etcd: { ...ETCD, problem: 'no connection' } })
+  const unready = { severity: 'critical', code: 'NOT_READY', detail: 'n1 is not ready: no connection.' } as const
+  t.same(
+    findingsOf(down, { ...IDLE, problems: [unready] }).map(({ summary, runbook }) => `${summary} ${runbook}`),
+    ['There is no leader. etcd-down', 'etcd has a problem. etcd-down'],
+  )
   const sizes = [ETCD, { ...ETCD, usedBytes: null }, { ...ETCD, quotaBytes: Number.MAX_SAFE_INTEGER }]
   t.same(sizes.map(describeSpace), ['50% of its quota', 'size unknown', 'no quota'])
 })

@@ -10,7 +10,7 @@ import { href, type ViewProps } from '../../app/route.js'
 import { OutageContext, useEnd } from '../../app/use-outage.js'
 import { formatCount, formatNumber, visible } from '../../ui/format.js'
 import { Card, Empty, Meter, Page } from '../../ui/layout.js'
-import { NoData, useBlockingOutage } from '../../ui/loaded.js'
+import { NoData, UnlessBlocked, useBlockingOutage } from '../../ui/loaded.js'
 import { Notice } from '../../ui/notice.js'
 import { Pager } from '../../ui/table.js'
 import { Time } from '../../ui/time.js'
@@ -105,9 +105,11 @@ function Results({ search, params }: { search: Search } & ViewProps): JSX.Elemen
       )}
       {events.length > 0 && <EventTable label="Events" events={events} />}
       {found?.isComplete && events.length === 0 && (
-        <Empty title={after === undefined ? 'No events match' : 'No more events'}>
-          Try a longer time range, or fewer filters.
-        </Empty>
+        <UnlessBlocked>
+          <Empty title={after === undefined ? 'No events match' : 'No more events'}>
+            Try a longer time range, or fewer filters.
+          </Empty>
+        </UnlessBlocked>
       )}
       {!isRunning && <Pager after={after} next={found?.next ?? null} />}
     </>

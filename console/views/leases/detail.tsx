@@ -9,7 +9,7 @@ import { useMay } from '../../app/identity.js'
 import { href, type ViewProps } from '../../app/route.js'
 import { formatCount, formatDuration, formatNumber, formatTime } from '../../ui/format.js'
 import { Card, Empty, Page, Stat, Stats } from '../../ui/layout.js'
-import { Loaded } from '../../ui/loaded.js'
+import { Loaded, UnlessBlocked } from '../../ui/loaded.js'
 import { Badge, Notice } from '../../ui/notice.js'
 import { Text } from '../../ui/text.js'
 import { needsAttention } from '../jobs/model.js'
@@ -92,9 +92,11 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
             <>
               {spans.length > 0 && <Timeline spans={spans} nowMs={nowMs} params={params} />}
               {spans.length === 0 && older === null && (
-                <Empty title="No history" command={`leasehold run ${name} -- sleep 60`}>
-                  Nobody has held this lease within the retained history. Check the name, or hold it for a minute:
-                </Empty>
+                <UnlessBlocked>
+                  <Empty title="No history" command={`leasehold run ${name} -- sleep 60`}>
+                    Nobody has held this lease within the retained history. Check the name, or hold it for a minute:
+                  </Empty>
+                </UnlessBlocked>
               )}
               {older === null && spans.some(({ startMs }) => startMs === null) && (
                 <p class="muted">

@@ -152,7 +152,9 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
     }
   }
   for (const { severity, code, detail } of problems) {
-    if (cluster.leader === null && code === 'NOT_READY' && detail.includes('no leader')) continue
+    // `availability` has already reported these causes.
+    if (cluster.leader === null && code === 'NOT_READY' && detail.includes(cluster.etcd?.problem ?? 'no leader'))
+      continue
     const [summary = '', ...rest] = sentence(detail).split(/(?<=[.:]) /)
     const runbook = (code === 'NOT_READY' && explainUnready(detail)?.runbook) || anchorOfProblem(code)
     yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' '), runbook }

@@ -7,7 +7,7 @@ import { usePoll } from '../../api/use-poll.js'
 import { IdentityContext, useMay } from '../../app/identity.js'
 import { href } from '../../app/route.js'
 import { Card, Empty } from '../../ui/layout.js'
-import { Loaded } from '../../ui/loaded.js'
+import { Loaded, UnlessBlocked } from '../../ui/loaded.js'
 import { EventTable } from '../history/event-table.js'
 
 const SHOWN = 8
@@ -27,9 +27,11 @@ export function RecentEvents(): JSX.Element | null {
       <Loaded poll={poll}>
         {({ events }) =>
           events.length === 0 ? (
-            <Empty title="No recent events" command="leasehold run jobs/report -- sleep 30">
-              Grants, expiries and configuration changes appear here. To see one, hold a lease:
-            </Empty>
+            <UnlessBlocked>
+              <Empty title="No recent events" command="leasehold run jobs/report -- sleep 30">
+                Grants, expiries and configuration changes appear here. To see one, hold a lease:
+              </Empty>
+            </UnlessBlocked>
           ) : (
             <EventTable label="Recent events" brief events={events.slice(0, SHOWN)} />
           )

@@ -30,9 +30,13 @@ async function visitEveryPage(t: Test, page: Page, engine: string, reason: strin
     await page.evaluate(`location.hash = '${hash}'`)
     await page.getByRole('heading', { name: heading, level: 1 }).waitFor()
     await banner(page).getByText(reason).waitFor()
-    // The member reads the history from its own disk, so that page has data, which the banner marks as old.
+    // The member reads the history from its own disk, so that page may have data, which the banner marks as old.
     if (name !== 'history') await page.locator('.empty').getByText(reason).first().waitFor()
-    t.notMatch(await page.getByRole('main').innerText(), /Loading…|no such|Cannot load|\bnone\b/, name)
+    t.notMatch(
+      await page.getByRole('main').innerText(),
+      /Loading…|no such|No (?:history|events|recent)|Cannot load|\bnone\b/,
+      name,
+    )
     await saveScreenshots(page, `outage-${engine}-${name}`)
   }
 }
@@ -90,7 +94,10 @@ export async function withoutEtcd(t: Test, fixture: ConsoleFixture): Promise<voi
     await etcd.nodes[0]!.kill()
     const page = await fixture.open('#/pools', { url: members.url('e1') })
     await visitEveryPage(t, page, 'etcd', reason)
-    await Promise.all([page.waitForResponse('**/v1/history?*'), etcd.nodes[0]!.start()])
+    const searched = () => page.waitForResponse('**/v1/history?*')
+    await Promise.all([searched(), page.getByRole('button', { name: 'Refresh' }).click()])
+    await Promise.all([searched(), etcd.nodes[0]!.start()])
+    await page.getByText('No events match').waitFor()
     await banner(page).waitFor({ state: 'detached' })
     t.pass('the history is searched again')
 

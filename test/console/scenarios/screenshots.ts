@@ -35,6 +35,8 @@ export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
       if (DIRECTORY !== undefined) pages.set(view, await fixture.open(hash, { inNewTab: true }))
     }
     await warm
+    // A busy machine sheds some of the demo's first requests.
+    await pages.get('overview')?.getByText('All is well').waitFor()
     for (const [view, page] of pages) await saveScreenshots(page, view)
   } finally {
     stop.abort()
