@@ -97,9 +97,13 @@ export async function withoutEtcd(t: Test, fixture: ConsoleFixture): Promise<voi
     const searched = () => page.waitForResponse('**/v1/history?*')
     await Promise.all([searched(), page.getByRole('button', { name: 'Refresh' }).click()])
     await Promise.all([searched(), etcd.nodes[0]!.start()])
-    await page.getByText('No events match').waitFor()
+    // The only possible event is an election after the outage.
+    const result = await card(page, 'Events')
+      .getByText(/No events match|Leader elected/)
+      .first()
+      .innerText()
     await banner(page).waitFor({ state: 'detached' })
-    t.pass('the history is searched again')
+    t.pass(`the history is searched again: ${result}`)
 
     await Promise.all([members.kill('e1'), etcd.nodes[0]!.kill()])
     await pollNow(page)
