@@ -58,7 +58,10 @@ const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => (
   // The blast radius is read again only if the selection or the pool changes.
   'one pool': [['pools/p'], ['pools/p/workers'], ['pools/p/blast-radius?zone=zone-0', 60_000]],
 })
-const EVERY_VIEW: readonly Poll[] = [['access/whoami', 10_000]]
+const EVERY_VIEW: readonly Poll[] = [
+  ['access/whoami', 10_000],
+  ['../readyz', 3_000],
+]
 
 /** Returns the cursor of the newest event. */
 async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<string> {
