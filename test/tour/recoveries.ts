@@ -5,10 +5,12 @@
  */
 import type { Test } from '#tap'
 import { waitFor } from '../support/until.js'
+import { stepsBefore } from './pages.js'
 import { commandsUnder, Rehearsal, stepsUnder } from './rehearsal.js'
 import { missingProgram } from './walk.js'
 
 const ETCD_PAGE = 'docs/operations/etcd.md'
+const PRODUCTION_PAGE = 'docs/operations/move-to-etcd.md'
 const RAFT_PAGE = 'docs/operations/backup-and-recovery.md'
 const FIRST = '127.0.0.1:7420'
 const PEERS = 'n1=127.0.0.1:7421,n2=127.0.0.1:7423,n3=127.0.0.1:7425'
@@ -51,7 +53,7 @@ const both =
   (first: Edit, second: Edit): Edit =>
   (commands) =>
     second(first(commands))
-const ignoringFailure = (command: string): string => (/^(member|start) |&$/.test(command) ? command : `${command}; :`)
+const ignoringFailure = (command: string): string => (/^start |&$/.test(command) ? command : `${command}; :`)
 const twice: Edit = (commands) => commands.flatMap((command) => [command, ignoringFailure(command)])
 /** Repeats the changes to etcd and to the settings once the new cluster serves. */
 const retiringAgain: Edit = (commands) => [
@@ -61,13 +63,12 @@ const retiringAgain: Edit = (commands) => [
 const impatiently = replacing(/recover etcd/, (command) => [`${command} --wait 2s`])
 
 const ON_ETCD = {
-  page: ETCD_PAGE,
   async setUp(rehearsal: Rehearsal): Promise<void> {
-    await rehearsal.follow(stepsUnder(ETCD_PAGE, 'Set up'))
+    await rehearsal.follow([...stepsBefore(ETCD_PAGE), ...stepsUnder(PRODUCTION_PAGE, 'Back up')])
     await rehearsal.run(`pid=$(cat n2/owner) && kill -STOP $pid && mkdir forgotten &&
-      cp -r n2 *.crt *.key etcd.env forgotten && rm forgotten/n2/owner && kill -CONT $pid`)
+      cp -r n2 *.crt *.key leasehold.env forgotten && rm forgotten/n2/owner && kill -CONT $pid`)
   },
-  oldMembers: ['cd forgotten', 'start n2 127.0.0.1:7424', 'start n1 127.0.0.1:7426', 'cd ..'],
+  oldMembers: ['cd forgotten', 'start n2 127.0.0.1:7434', 'start n1 127.0.0.1:7436', 'cd ..'],
 } as const
 
 const RETIRING: Recovery['cases'] = {
@@ -79,12 +80,13 @@ const RETIRING: Recovery['cases'] = {
 
 export const RESTORE_ON_ETCD: Recovery = {
   ...ON_ETCD,
+  page: PRODUCTION_PAGE,
   heading: 'Restore a backup',
   keepsId: false,
   cases: {
     ...RETIRING,
     'the backup is damaged': ['stops', replacing(/--verify/, (verify) => ['truncate -s -1 cluster.backup', verify])],
-    'the members keep running': ['resumes', without(/kill/), 'kill -9 $(cat old/n?/owner); rm -rf n1 n2'],
+    'the members keep running': ['resumes', without(/^stop /), 'kill -9 $(cat old/n?/owner); rm -rf n1 n2 n3'],
     'their directories stay': ['stops', without(/ mv /)],
     'nothing is restored': ['resumes', without(/leasehold restore/)],
     'the new prefix is not granted': ['resumes', without(/grant-permission/)],
@@ -93,15 +95,18 @@ export const RESTORE_ON_ETCD: Recovery = {
       'serves',
       both(
         without(/^sed /),
-        replacing(/^member n1/, (start) => [`${start} --etcd-prefix /leasehold/restored/`]),
+        replacing(/^start n1/, (start) => [`${start} --etcd-prefix /leasehold/restored/`]),
       ),
     ],
-    'the restored member is not started': ['resumes', without(/^member n1/)],
+    'the restored member is not started': ['resumes', without(/^start n1/)],
     'the backup is restored on Raft': [
       'serves',
       both(
-        without(/grant-permission|^member n2/),
-        replacing(/^sed /, () => [`sed -i /^LEASEHOLD_ETCD/d etcd.env && echo LEASEHOLD_CLUSTER=${PEERS} >> etcd.env`]),
+        without(/grant-permission|^start n[23]/),
+        replacing(/^sed /, () => [
+          'sed -i /^LEASEHOLD_ETCD/d leasehold.env',
+          `echo LEASEHOLD_CLUSTER=${PEERS} >> leasehold.env`,
+        ]),
       ),
     ],
   },
@@ -109,6 +114,7 @@ export const RESTORE_ON_ETCD: Recovery = {
 
 export const MOVE_ETCD: Recovery = {
   ...ON_ETCD,
+  page: ETCD_PAGE,
   heading: 'Move etcd',
   keepsId: true,
   cases: {
@@ -118,21 +124,29 @@ export const MOVE_ETCD: Recovery = {
       'splits',
       both(
         without(/etcdctl del|revoke-permission/),
-        replacing(/^start n/, (start) => [`${start} --peer-listen 127.0.0.1:${start.includes('n1') ? 7432 : 7433}`]),
+        replacing(/^start n/, (start) => [
+          start.replace(/n(\d) \S+/, (member, n) => `${member} --peer-listen 127.0.0.1:${7_437 + Number(n)}`),
+        ]),
       ),
     ],
     'the members keep running': [
       'stops',
       both(
-        without(/kill/),
+        without(/stop n1/),
         replacing(/snapshot save/, (save) => [save, 'leasehold lease acquire late']),
       ),
     ],
     'no snapshot is taken': ['stops', without(/save etcd.snapshot/)],
     'the new etcd is empty': ['stops', without(/restore etcd.snapshot/)],
-    'the shared settings keep the old etcd': ['resumes', both(without(/^sed /), impatiently)],
+    'the shared settings keep the old etcd': ['resumes', both(without(/^sed .*leasehold.env/), impatiently)],
     'a member is not started': ['resumes', both(without(/^start n2/), impatiently), `start n1 ${FIRST}`],
-    'the move is not confirmed': ['resumes', without(/recover etcd/), `start n1 ${FIRST}`, 'start n2 127.0.0.1:7422'],
+    'the move is not confirmed': [
+      'resumes',
+      without(/recover etcd/),
+      `start n1 ${FIRST}`,
+      'start n2 127.0.0.1:7422',
+      'start n3 127.0.0.1:7424',
+    ],
   },
 }
 
@@ -175,7 +189,7 @@ async function check(t: Test, recovery: Recovery, [outcome, edit, ...cleanUp]: C
 
   if (outcome === 'stops') {
     t.type(failed, 'string', `a command fails: ${failed}`)
-    await rehearsal.attempt(`member n1 ${FIRST}`)
+    await rehearsal.attempt(`start n1 ${FIRST}`)
     return void t.same(await state(), before, 'the old cluster is intact')
   }
   if (outcome !== 'resumes') {
@@ -200,7 +214,7 @@ async function check(t: Test, recovery: Recovery, [outcome, edit, ...cleanUp]: C
 /** Registers a test for each of the named cases, by default for all. */
 export function rehearse(t: Test, recovery: Recovery, titles: readonly string[] = Object.keys(recovery.cases)): void {
   const { page, heading, cases } = recovery
-  const skip = missingProgram([...stepsUnder(page, heading), ...(page === ETCD_PAGE ? stepsUnder(page, 'Set up') : [])])
+  const skip = missingProgram([...stepsUnder(page, heading), ...(page === RAFT_PAGE ? [] : stepsBefore(ETCD_PAGE))])
   for (const title of titles)
     void t.test(`${page}, "${heading}": ${title}`, { skip, timeout: 600_000 }, (t) => check(t, recovery, cases[title]!))
 }

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { text as textOf } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MAIN } from '#bench/system/main-path.js'
+import { freePorts } from '#bench/system/ports.js'
 import type { Test } from '#tap'
 import { waitFor } from '../support/until.js'
 import { ROOT, stepsOfPage } from './pages.js'
@@ -14,11 +15,14 @@ import { Terminal } from './terminal.js'
 import { createWorkspace, type Workspace } from './walk.js'
 
 /** Commands that only wait or look. A rehearsal does that itself, because after a mistake they would wait forever. */
-const OBSERVES = /^(until curl|ready |leasehold lease get)/
+const OBSERVES = /^(until curl|check |leasehold lease get)/
 /** A command that starts a member, and its client address. */
-const STARTS = /^(?:(?:member|start) \w+|leasehold serve .*?--listen) (\S+)/s
+const STARTS = /^(?:start \w+|leasehold serve .*?--listen) (\S+)/s
 /** What a member logs once it has found out that it cannot serve for now. */
 const BLOCKED = /waiting for a cluster in etcd|denied the request|skipping a foreign etcd|waiting to form|"serving"/
+
+/** Ports for members that the manual does not have, after those that it uses. */
+const SPARE_PORTS = Array.from({ length: 8 }, (_, at) => 7_434 + at)
 
 /** Each poll is a TLS handshake. */
 const POLL_MS = 200
@@ -40,6 +44,7 @@ export function stepsUnder(page: string, heading: string): Step[] {
 /** The commands under one heading. A command continues on indented lines. */
 export const commandsUnder = (page: string, heading: string): string[] =>
   stepsUnder(page, heading)
+    .filter(({ kind }) => kind === 'run')
     .flatMap(({ text }) => text.split(/\n(?=\S)/))
     .filter((command) => !OBSERVES.test(command))
 
@@ -60,7 +65,11 @@ export class Rehearsal {
   }
 
   static async start(t: Test): Promise<Rehearsal> {
-    const rehearsal = new Rehearsal(await createWorkspace())
+    const workspace = await createWorkspace()
+    const spare = await freePorts(SPARE_PORTS.length)
+    const adapt = (text: string) =>
+      SPARE_PORTS.reduce((all, port, at) => all.replaceAll(`:${port}`, `:${spare[at]}`), workspace.adapt(text))
+    const rehearsal = new Rehearsal({ ...workspace, adapt })
     t.teardown(async () => {
       await rehearsal.#terminal.close()
       rmSync(rehearsal.#workspace.folder, { recursive: true, force: true, maxRetries: 5 })
@@ -77,8 +86,9 @@ export class Rehearsal {
 
   async follow(steps: readonly Step[]): Promise<void> {
     for (const step of steps) {
-      if (step.kind !== 'file') await this.run(step.text)
-      else writeFileSync(join(this.#workspace.folder, step.name), `${this.#workspace.adapt(step.text)}\n`)
+      if (step.kind === 'run') await this.run(step.text)
+      else if (step.kind === 'file')
+        writeFileSync(join(this.#workspace.folder, step.name), `${this.#workspace.adapt(step.text)}\n`)
     }
   }
 
@@ -89,9 +99,11 @@ export class Rehearsal {
     if (address === undefined) return (await this.#terminal.run(adapt(command))).code === 0
     // Each process gets a log of its own, whichever file the command appends to.
     const log = join(folder, `member-${this.#started++}.log`)
-    const target = /^(?:member|start) (\w+)/.exec(command)?.[1]?.concat('.log') ?? /> (\S+) &$/.exec(command)![1]!
+    const target = /^start (\w+)/.exec(command)?.[1]?.concat('.log') ?? /> (\S+) &$/.exec(command)![1]!
     await this.run(`ln -sf ${log} ${target}`)
-    const output = await this.run(`{ ${command.replace(/^member/, 'start')}\n} 2>> ${log}; echo pid $!`)
+    // The manual's `start` waits until `curl` succeeds, which it never does for a member that is stuck.
+    const start = command.startsWith('start') ? `curl() { :; }; ${command.replace(/ &$/, '')}; unset -f curl` : command
+    const output = await this.run(`{ ${start}\n} 2>> ${log}; echo pid $!`)
     const member = { pid: Number(/^pid (\d+)$/m.exec(output)![1]), address }
     this.#members.push(member)
     await waitFor(`"${command}" has an effect`, () => !isRunning(member) || BLOCKED.test(contentOf(log)))

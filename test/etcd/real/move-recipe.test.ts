@@ -7,7 +7,7 @@ import t from '#tap'
 import { stepsUnder } from '../../tour/rehearsal.js'
 
 /** No real program is found, and no signal is sent. */
-const SHELL = 'PATH=/dev/null; rm() { :; }; cat() { :; }; kill() { echo stopped; }'
+const SHELL = 'PATH=/dev/null; rm() { :; }; stop() { echo stopped; }'
 const ETCD = 'etcd() { :; }'
 const ETCDUTL = 'etcdutl() { :; }'
 const OLD_ETCDCTL = 'etcdctl() { :; }'
@@ -35,7 +35,7 @@ t.test('"Move etcd" deletes the old prefix only if the new etcd has its whole lo
     const script = [SHELL, etcdctl, ends, ...steps.map(({ text }) => text)].join('\n')
     return spawnSync('bash', ['-c', script], { encoding: 'utf8' }).stdout
   }
-  t.equal(paste('ETCD=28 NEW=28'), 'the logs match\ndeleted\n')
-  for (const ends of ['ETCD=28 NEW=27', 'ETCD= NEW=', 'ETCD=28 NEW=27 same=yes'])
+  t.equal(paste('OLD=28 NEW=28'), 'the logs match\ndeleted\n')
+  for (const ends of ['OLD=28 NEW=27', 'OLD= NEW=', 'OLD=28 NEW=27 same=yes'])
     t.equal(paste(ends), 'the logs differ: do not continue\n', ends)
 })
