@@ -83,7 +83,7 @@ networkPolicy:
 
 # Only for mode etcd.
 etcd:
-  # Required. Client URLs. docs/operations/etcd.md shows how to set up TLS and a user.
+  # Required. Client URLs. docs/operations/move-to-etcd.md shows how to set up TLS and a user.
   endpoints: []
   # The default is /leasehold/NAMESPACE/NAME/, so that releases can share an etcd.
   prefix: ""
