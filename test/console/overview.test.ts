@@ -107,6 +107,8 @@ t.test('the problems that members report are included, worst first', async (t) =
     textOf(clusterOf([{}], { election: { atMs: 1, ageMs } }), { ...IDLE, series: { ...SERIES, rejected: [1] } })
   t.match(afterElection(5_000), /^warn: A new leader was just elected.*$/)
   t.match(afterElection(60_000), /^warn: The cluster is shedding load.*$/)
+  const leaderless = textOf(clusterOf([{}], { leader: null }), { ...IDLE, series: { ...SERIES, rejected: [1] } })
+  t.match(leaderless, /^bad: There is no leader.*$/, 'an outage is not reported as overload')
   const problems = [{ severity: 'critical', code: 'NEW', detail: 'the disk is full' }] as const
   t.match(textOf(clusterOf([{}, {}]), { ...IDLE, problems }), /^bad: .*he disk is full.*\nwarn/)
   t.match(textOf(clusterOf([{}, {}, {}]), { ...IDLE, members: ['n1', 'n2'] }), /^warn: n3 is connected, but.*$/)

@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { leaseName } from '@leasehold/client'
 import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { inProcess, scratch } from '../support/process.js'
@@ -98,6 +99,8 @@ t.test('the NestJS app limits requests, runs its job once, and drains', async (t
 
   t.same(await terminal.run(adaptService(requests!, ports[0]!)), { code: 0, output: `${output}\n` })
   t.equal(await statusOf(1, '/teams/red/exports'), 429, "the replicas share the route's limit")
+  await inProcess(['lease', 'acquire', `exports/${leaseName('green')}`, '--ttl', '1h'], { LEASEHOLD_URL })
+  t.equal(await statusOf(1, '/teams/green/exports'), 409, 'a held lock is a conflict')
 
   await inProcess(['quota', 'set', 'api/by-address', '--per-key', '--rate', '1/h'], { LEASEHOLD_URL })
   const from = (at: number, address: string) => statusOf(at, '/other', { 'x-forwarded-for': address })
