@@ -172,6 +172,9 @@ export function checkPrefix(session: EtcdSession, origin: ImportOrigin): Promise
     const result = await session.transact({ compare: allAbsent(session), success })
     if (result === null) throw stoppedError()
     if (!result.succeeded && control.cluster === null) throw occupiedError(session)
+    // Only a member's watch covers the gaps between those ranges. A comparison needs the same permission.
+    await session.transact({ compare: [{ ...session.keys.watched, value: null }], success: [] })
+    if (session.closed) throw stoppedError()
     return (await surveyEtcd(session)).unreachable
   })
 }

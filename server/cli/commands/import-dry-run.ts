@@ -2,19 +2,24 @@
  * `leasehold serve --etcd-import --dry-run`: checks what could fail the import, while the server still serves. It changes
  * neither the directory nor etcd, and goes on after a failed check, so that one run shows every problem.
  */
-import { stat } from 'node:fs/promises'
+import { lookup } from 'node:dns/promises'
+import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ETCD_IMPORT_FORMAT } from '@leasehold/protocol'
 import { checkPrefix, checkSpace, type EtcdSession, mib } from '../../etcd/index.js'
+import { awaitedInitializer } from '../../member/auth-config.js'
 import { openCommandSession } from '../../member/etcd-session.js'
 import { checkCredentialFiles, checkPeerPort, type ServerConfig } from '../../member/server.js'
-import { formatAddress, isWildcard } from '../../peers/index.js'
-import { OWNER_FILE } from '../../storage/index.js'
+import { formatAddress, isLoopback, isWildcard, parseAddress } from '../../peers/index.js'
+import { IDENTITY_FILE, OWNER_FILE } from '../../storage/index.js'
+import type { Body } from '../api/bodies.js'
 import type { HttpClient } from '../api/http-client.js'
 import { type clientFlags, connect } from '../flags/client.js'
 import { CliError, EXIT, type Io, type Settings } from '../framework/command.js'
 import { resolveSettings } from '../framework/settings.js'
 import { printable } from '../io/output.js'
+import { STOP_SIGNALS } from '../run/outcome.js'
+import { signalExitCode } from '../run/start-command.js'
 import type { ClusterBody } from './cluster.js'
 import { status } from './status.js'
 
@@ -25,6 +30,9 @@ type Finding = readonly [verdict: 'ok' | 'warning' | 'skipped' | 'FAILED', detai
 
 /** How long the server may take to send its metrics. */
 const METRICS_MS = 10_000
+/** The errors of the HTTP client name flags that `serve` lacks. */
+const CONNECT_HELP =
+  'A dry run reaches the running server with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE'
 
 /** Prints a line for each check. Throws CliError if any fails. */
 export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
@@ -42,17 +50,24 @@ export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
   const found: { cluster?: ClusterBody; session?: EtcdSession } = {}
   // The timers of the session with etcd do not keep the process alive.
   const keepAlive = setInterval(() => {}, 1_000)
+  // Process 1 of a container ignores a signal that has no handler.
+  const exitNow = (signal: NodeJS.Signals): never => process.exit(signalExitCode(signal))
+  for (const signal of STOP_SIGNALS) process.on(signal, exitNow)
   try {
     await check('certificates', async () => {
       await checkCredentialFiles(config)
       return ['ok', 'all certificate, key and password files in the settings are usable']
     })
-    await check('directory', () => checkDirectory(config))
     await check('server', async () => {
-      found.cluster = (await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })).body
+      found.cluster = await readCluster(http)
       return checkServer(config, found.cluster, url)
     })
     const { cluster } = found
+    await check('directory', () => checkDirectory(config, cluster, url))
+    await check('clients', async () => {
+      if (cluster === undefined) return ['skipped', 'this check needs the running server']
+      return checkClients(config, http)
+    })
     await check('peer port', () => checkPort(config, cluster))
     const isUsable = await check('etcd', async () => {
       if (cluster?.engine === 'etcd') return ['skipped', 'the import is done']
@@ -67,9 +82,10 @@ export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
   } finally {
     found.session?.close()
     clearInterval(keepAlive)
+    for (const signal of STOP_SIGNALS) process.off(signal, exitNow)
   }
   if (failures > 0)
-    throw new CliError(EXIT.rejected, `the import would fail: fix the ${failures === 1 ? 'problem' : 'problems'} above`)
+    throw new CliError(EXIT.rejected, `do not import yet: fix the ${failures === 1 ? 'problem' : 'problems'} above`)
   await io.out('To import, stop the server, and start it with these settings, without --dry-run.\n')
 }
 
@@ -81,15 +97,45 @@ function connectToServer({ address, advertise, tls }: ServerConfig, io: Io): { h
   return { http: connect(settings as Settings<typeof clientFlags>, io), url }
 }
 
-/** With a wrong `--data`, the member would wait for an import that never comes. */
-async function checkDirectory({ dataPath }: ServerConfig): Promise<Finding> {
-  const code = await stat(join(dataPath, OWNER_FILE)).then(
-    () => null,
-    (error: NodeJS.ErrnoException) => error.code,
-  )
-  if (code === null) return ['ok', `${dataPath} is a server's data directory`]
-  if (code === 'EACCES') return ['FAILED', `cannot read ${dataPath}: run this command as the server's user`]
-  return ['FAILED', `no server is running on ${dataPath}: set --data to the directory of the server to import`]
+async function readCluster(http: HttpClient): Promise<ClusterBody> {
+  try {
+    return (await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })).body
+  } catch (error) {
+    throw error instanceof CliError ? new CliError(error.exitCode, `${error.message}. ${CONNECT_HELP}`) : error
+  }
+}
+
+/** With a wrong `--data`, the member would wait for an import that never comes, or import another cluster. */
+async function checkDirectory(
+  { dataPath }: ServerConfig,
+  cluster: ClusterBody | undefined,
+  url: string,
+): Promise<Finding> {
+  const asOwner = "run this command as the server's user"
+  try {
+    const { uid } = await stat(join(dataPath, OWNER_FILE))
+    const identity = await readFile(join(dataPath, IDENTITY_FILE))
+    // The file holds its IDs as text.
+    if (cluster !== undefined && !identity.includes(cluster.clusterId))
+      return ['FAILED', `${dataPath} does not belong to the server at ${url}: correct --data or LEASEHOLD_URL`]
+    if (uid !== (process.getuid?.() ?? uid))
+      return ['warning', `${dataPath} belongs to user ${uid}, who may be unable to read the certificates: ${asOwner}`]
+    return ['ok', `${dataPath} is a server's data directory`]
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EACCES') return ['FAILED', `cannot read ${dataPath}: ${asOwner}`]
+    return ['FAILED', `no server is running on ${dataPath}: set --data to the directory of the server to import`]
+  }
+}
+
+/** The new settings may demand authentication of a server that has none. */
+async function checkClients(config: ServerConfig, http: HttpClient): Promise<Finding> {
+  const { body } = await http.request<Body<'WhoAmI'>>({ method: 'GET', path: '/v1/access/whoami' })
+  if (body.access === 'on') return ['ok', 'authentication stays enabled']
+  const awaited = awaitedInitializer(config)
+  if (awaited === undefined) return ['ok', 'authentication stays disabled']
+  const help = 'first run "leasehold access init", and give the clients API keys'
+  if (awaited === 'file') return ['warning', `the restart enables authentication, which locks out the clients: ${help}`]
+  return ['FAILED', `with these settings, the member serves no requests until authentication is enabled: ${help}`]
 }
 
 function checkServer({ memberId }: ServerConfig, cluster: ClusterBody, url: string): Finding {
@@ -110,7 +156,15 @@ async function checkPort(config: ServerConfig, cluster: ClusterBody | undefined)
   const { advertised } = config.peering!
   // A server that had other Raft members still listens there.
   if (!cluster?.members.some(({ peerUrl }) => peerUrl === advertised)) await checkPeerPort(config)
-  return ['ok', `the other members will connect to ${advertised}`]
+  const address = parseAddress(advertised)
+  if (isLoopback(address)) return ['ok', `only members on this machine can connect to ${advertised}`]
+  return lookup(address.host).then(
+    (): Finding => ['ok', `the other members will connect to ${advertised}`],
+    (): Finding => [
+      'warning',
+      `the other members need ${advertised}, which does not resolve here: check --peer-advertise`,
+    ],
+  )
 }
 
 /** Without the server, only an empty prefix passes. */

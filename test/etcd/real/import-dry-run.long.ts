@@ -1,16 +1,24 @@
 /** `serve --etcd-import --dry-run`, beside a running server and against a real etcd with authentication. */
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { chownSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
-import { inProcess } from '../../support/process.js'
+import { inProcess, startLeasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { enableAuth, etcdctl, loginAs, MIB, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 const AS_ROOT = ['--user', 'root:root']
-const ALL_OK = { certificates: 'ok', directory: 'ok', server: 'ok', 'peer port': 'ok', etcd: 'ok', space: 'ok' }
+const ALL_OK = {
+  certificates: 'ok',
+  server: 'ok',
+  directory: 'ok',
+  clients: 'ok',
+  'peer port': 'ok',
+  etcd: 'ok',
+  space: 'ok',
+}
 
 t.test('a dry run', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { flags: ['--bcrypt-cost', '4'] })
@@ -43,9 +51,24 @@ t.test('a dry run', WITH_ETCD, async (t) => {
   await dryRun([], {}, /n1 is the only member of cluster \w+\n.*without --dry-run/s)
   await dryRun(['--data', cluster.data('other')], { directory: 'FAILED' }, /no server is running on .*other/)
   await dryRun(['--name', 'n2'], { server: 'FAILED' }, /has n1, but not n2/)
-  await dryRun([], { server: 'FAILED', space: 'skipped' }, /FAILED +server .*127\.0\.0\.1/, {
-    LEASEHOLD_URL: `http://127.0.0.1:${unused}`,
-  })
+  await dryRun(
+    [],
+    { server: 'FAILED', clients: 'skipped', space: 'skipped' },
+    /FAILED +server .*127\.0\.0\.1.*LEASEHOLD_URL/,
+    {
+      LEASEHOLD_URL: `http://127.0.0.1:${unused}`,
+    },
+  )
+  await cluster.plan('crashed')
+  cluster.startAlone('crashed')
+  await cluster.settled('crashed')
+  await cluster.kill('crashed', 'SIGKILL')
+  await dryRun(['--data', cluster.data('crashed')], { directory: 'FAILED' }, /does not belong to the server/)
+  if (process.getuid?.() === 0) {
+    chownSync(join(cluster.data('n1'), 'owner'), 1, 0)
+    await dryRun([], { directory: 'warning' }, /belongs to user 1,/)
+    chownSync(join(cluster.data('n1'), 'owner'), 0, 0)
+  }
   const missing = join(cluster.folder, 'missing.pem')
   await dryRun(
     ['--peer-tls-cert', missing, '--peer-tls-key', missing, '--peer-tls-ca', missing],
@@ -53,17 +76,45 @@ t.test('a dry run', WITH_ETCD, async (t) => {
     /missing\.pem/,
   )
 
+  const peerListen = ['--peer-listen', `127.0.0.1:${unused}`]
+  await dryRun(
+    [
+      '--listen',
+      `0.0.0.0:${new URL(cluster.url('n1')).port}`,
+      ...peerListen,
+      '--tls-cert',
+      missing,
+      '--tls-key',
+      missing,
+    ],
+    { certificates: 'FAILED', clients: 'FAILED' },
+    /serves no requests until authentication is enabled/,
+    { LEASEHOLD_URL: cluster.url('n1') },
+  )
+  await dryRun(['--access-init-file', missing], { clients: 'warning' }, /locks out the clients/)
+  // A label this long is rejected without a query.
+  const unknown = ['--peer-advertise', `${'x'.repeat(64)}.invalid:7000`]
+  await dryRun([...peerListen, ...unknown], { 'peer port': 'warning' }, /does not resolve/)
+
   const squatter = createServer().listen(0, '127.0.0.1')
   t.teardown(() => void squatter.close())
   await once(squatter, 'listening')
   const taken = `127.0.0.1:${(squatter.address() as AddressInfo).port}`
   await dryRun(['--peer-listen', taken], { 'peer port': 'FAILED' }, /is in use.*--peer-listen/)
 
+  const waiting = startLeasehold(['serve', ...own, ...flags, '--dry-run', '--etcd', `127.0.0.1:${unused}`])
+  await waiting.waitForOutput('peer port')
+  waiting.child.kill('SIGINT')
+  t.match(await waiting.done, { code: 130 }, 'it handles Ctrl-C itself, as process 1 must')
+
   const wrong = join(cluster.folder, 'wrong.password')
   writeFileSync(wrong, 'wrong')
   await dryRun(['--etcd-password-file', wrong], etcdFails, /rejected the credentials/)
   await etcdctl(etcd, ...AS_ROOT, 'role', 'grant-permission', USER, '--prefix', 'read', '/read-only/')
   await dryRun(['--etcd-prefix', '/read-only/'], etcdFails, /denied/)
+  for (const part of ['control/', 'end', 'log/', 'parts/', 'probe', 'snapshots/'])
+    await etcdctl(etcd, ...AS_ROOT, 'role', 'grant-permission', USER, '--prefix', 'readwrite', `/gaps/${part}`)
+  await dryRun(['--etcd-prefix', '/gaps/'], etcdFails, /denied/)
   await etcdctl(etcd, ...AS_ROOT, 'put', '/leasehold/used/log/theirs', 'value')
   await dryRun(['--etcd-prefix', '/leasehold/used/'], etcdFails, /belong to no Leasehold cluster/)
   await dryRun(['--etcd', `${etcd.endpoints[0]},127.0.0.1:${unused}`], { etcd: 'warning' }, /did not answer/)
