@@ -21,7 +21,7 @@ async function readConsent(signal: AbortSignal): Promise<boolean> {
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()
-const { longRunning = false, needsWholeOutput = false } = findCommand(argv)?.command ?? {}
+const { longRunning = false, needsWholeOutput = false, connectsToEtcd = false } = findCommand(argv)?.command ?? {}
 if (!longRunning) {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort())
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -64,3 +64,5 @@ process.exitCode = await dispatch(argv, {
 })
 // Unread output would keep the process alive.
 if (needsWholeOutput && process.exitCode !== EXIT.ok) process.exit()
+// gRPC leaves a connection open while its TLS handshake hangs, as with a frozen etcd.
+if (connectsToEtcd) setInterval(() => process.stdout.writableLength === 0 && process.exit(), 1_000).unref()

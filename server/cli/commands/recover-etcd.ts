@@ -13,6 +13,7 @@ export const recoverEtcd = command({
   name: 'recover etcd',
   summary: 'resume a cluster whose data was moved to a new etcd without loss',
   operands: [],
+  connectsToEtcd: true,
   flags: {
     ...etcdConnectionFlags,
     etcd: { ...etcdConnectionFlags.etcd, help: 'client URLs of the new etcd (required)' },

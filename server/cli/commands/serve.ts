@@ -163,6 +163,7 @@ export const serve = command({
   operands: [],
   configurable: true,
   longRunning: true,
+  connectsToEtcd: true,
   flags,
   validate: (settings) => [
     ...validateTlsSettings(settings),

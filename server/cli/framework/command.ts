@@ -117,6 +117,8 @@ interface Description {
   readonly longRunning?: boolean
   /** Partial output is useless, so the command fails if standard output is closed early. */
   readonly needsWholeOutput?: boolean
+  /** The process exits after the command, even if a connection is still open. */
+  readonly connectsToEtcd?: boolean
   /** Lines of help that follow the summary. */
   readonly notes?: readonly string[]
 }

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
-import { inProcess, startLeasehold } from '../../support/process.js'
+import { inProcess, leasehold, startLeasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { enableAuth, etcdctl, loginAs, MIB, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
@@ -96,11 +96,14 @@ t.test('a dry run', WITH_ETCD, async (t) => {
   const unknown = ['--peer-advertise', `${'x'.repeat(64)}.invalid:7000`]
   await dryRun([...peerListen, ...unknown], { 'peer port': 'warning' }, /does not resolve/)
 
-  const squatter = createServer().listen(0, '127.0.0.1')
+  const squatter = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, '127.0.0.1')
   t.teardown(() => void squatter.close())
   await once(squatter, 'listening')
   const taken = `127.0.0.1:${(squatter.address() as AddressInfo).port}`
   await dryRun(['--peer-listen', taken], { 'peer port': 'FAILED' }, /is in use.*--peer-listen/)
+
+  const frozen = ['--etcd', `https://${taken}`, '--etcd-timeout', '600ms']
+  t.match(await leasehold(['serve', ...own, ...flags, '--dry-run', ...frozen]), { code: 1 }, 'it exits if TLS hangs')
 
   const waiting = startLeasehold(['serve', ...own, ...flags, '--dry-run', '--etcd', `127.0.0.1:${unused}`])
   await waiting.waitForOutput('peer port')
