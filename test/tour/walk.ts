@@ -189,7 +189,7 @@ export async function walk(t: Test, page: string, steps: readonly Step[]): Promi
   })
   if (server !== null) await waitFor('the server is ready', async () => (await fetch(`${env.LEASEHOLD_URL}/readyz`)).ok)
 
-  const [servicePort] = steps.some(({ kind }) => kind === 'service') ? await freePorts(1) : []
+  const [servicePort] = steps.some(({ text }) => text.includes(':3000')) ? await freePorts(1) : []
   let printed: () => string = () => ''
   for (const step of steps) {
     const at = `${page}:${step.line}`
