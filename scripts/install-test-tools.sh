@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
-# message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: buildah, Envoy and a
-# current etcd (which needs Go) for the soak, and the services that benchmarks compare with.
+# message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: buildah, QEMU,
+# Envoy and a current etcd (which needs Go) for the soak, and the services that benchmarks compare with.
 # Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools.txt pins their versions.
 # The distribution's release determines the others: its archive keeps only the current revision of a package.
 # Add ~/.cache/leasehold-tools/bin to PATH.
@@ -15,7 +15,7 @@ wanted=(
 )
 [ "${1:-}" = --tests-only ] || wanted+=(
   /usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server
-  buildah:buildah debootstrap:debootstrap
+  buildah:buildah debootstrap:debootstrap qemu-system-x86_64:qemu-system-x86 mkfs.ext4:e2fsprogs
 )
 
 packages=()

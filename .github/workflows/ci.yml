@@ -54,6 +54,7 @@ jobs:
           - mutants --minutes 120
           - etcd --minutes 60
           - pods kubernetes envoy install bench timing
+          - guest
     container:
       image: node:24.24.0-bookworm
       options: --privileged --init

@@ -14,6 +14,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['deploy/kubernetes'],
   envoy: ['deploy/envoy'],
   install: ['install/', 'repo/'],
+  guest: ['guest/'],
   bench: ['bench/'],
   memory: ['member/heap-budgets'],
   'steady-load': ['client/steady-load', 'python/steady-locks'],
