@@ -1,7 +1,9 @@
-/** Runs the image under Docker, as docs/operations/install.md does. */
+/** Runs the image and compose.yaml under Docker, as docs/operations/install.md does. */
 import type { Test } from '#tap'
 import type { Guest } from './guest.js'
 
+const PORTS: Readonly<Record<string, number>> = { n1: 7420, n2: 7430, n3: 7440 }
+const MEMBERS = Object.keys(PORTS)
 const ACQUIRE = 'lease acquire job --holder one --ttl 1h'
 
 const inspect = (container: string, field: string) => `docker inspect --format '{{${field}}}' ${container}`
@@ -27,4 +29,54 @@ export async function imageTests(t: Test, guest: Guest): Promise<void> {
   await start()
   t.match(await leasehold('lease get job'), { holder: 'one', token }, 'a new container has the lease from the volume')
   t.equal(await stop(), '0')
+}
+
+export async function composeTests(t: Test, guest: Guest): Promise<void> {
+  const container = (member: string) => `leasehold-${member}-1`
+  const url = (member: string) => `https://127.0.0.1:${PORTS[member]}`
+  const command = (member: string, line: string) =>
+    guest.run(
+      `LEASEHOLD_URL=${url(member)} LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key leasehold ${line}`,
+    )
+  const leasehold = async (member: string, line: string) => JSON.parse(await command(member, `${line} --json`))
+  const untilReady = async (...members: string[]) => {
+    for (const member of members) await guest.until(`curl -fsS --cacert secure/ca.crt ${url(member)}/readyz`)
+  }
+
+  // Building needs a registry. Compose builds only the images that are missing.
+  await guest.run(`
+    for service in keys ${MEMBERS.join(' ')}; do docker tag leasehold leasehold-$service; done
+    cp /mnt/compose.yaml .
+    docker compose up --detach
+    docker compose cp n1:/keys/secure .`)
+  await untilReady(...MEMBERS)
+  for (const member of MEMBERS) await t.resolves(guest.until(isHealthy(container(member))), `${member} is healthy`)
+  const { leader, clusterId, members } = await leasehold('n1', 'status')
+  t.match(members, [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }], 'the cluster forms')
+  const { token } = await leasehold('n1', ACQUIRE)
+  await t.rejects(
+    command('n2', 'lease acquire job --holder two'),
+    { message: /exited with 1:.*held/s },
+    'a lock excludes',
+  )
+  const renew = (member: string) => leasehold(member, `lease renew job --token ${token}`)
+
+  const follower = MEMBERS.find((member) => member !== leader)!
+  await guest.run(`docker compose kill ${leader}`)
+  t.match(await renew(follower), { token }, 'the others serve without the leader')
+  await guest.run('docker compose up --detach')
+  await untilReady(leader)
+
+  // Docker restarts a container only if it did not kill it itself.
+  await guest.run(`kill -KILL $(${inspect(container(follower), '.State.Pid')})`)
+  await guest.until(`${inspect(container(follower), '.RestartCount')} | grep -x 1`)
+  await untilReady(follower)
+  t.match(await renew(follower), { token }, 'a crashed member is restarted')
+
+  await guest.run('docker compose stop')
+  t.equal(await guest.run(inspect(MEMBERS.map(container).join(' '), '.State.ExitCode')), '0\n0\n0', 'all stop with 0')
+  await guest.run('docker compose down; docker compose up --detach')
+  await untilReady(...MEMBERS)
+  t.match(await leasehold('n3', 'status'), { clusterId }, 'down and up keep the cluster, its CA and its admin key')
+  t.match(await renew('n3'), { token }, 'and the lease')
 }

@@ -1,8 +1,8 @@
-/** Runs the shipped units under systemd, and the image under Docker, in one boot of a Debian guest. */
+/** Runs the shipped units under systemd, and the image and compose.yaml under Docker, in one boot of a Debian guest. */
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
-import { imageTests } from './docker.js'
+import { composeTests, imageTests } from './docker.js'
 import { Guest, guestUnavailable } from './guest.js'
 import { ARCHIVE, shippedDisk } from './shipped-files.js'
 import { systemFolder } from './system.js'
@@ -34,4 +34,5 @@ t.test('in a Debian guest', { skip, timeout }, async (t) => {
   await part('the systemd units', systemdTests, "journalctl --unit 'leasehold*'", 'systemctl stop leasehold')
   await guest.run('docker load --input /mnt/image.tar')
   await part('the image', imageTests, 'docker logs leasehold', 'docker rm --force leasehold')
+  await part('compose.yaml', composeTests, 'docker compose logs --tail 50', 'docker compose down')
 })
