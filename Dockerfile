@@ -1,5 +1,5 @@
 # The image of one member. The first stage compiles, the second installs runtime dependencies, and the last has neither
-# compiler nor cache. docs/operations/install.md describes the image, and how it is tested.
+# compiler nor cache. docs/operations/install.md describes the image.
 
 FROM node:24-slim AS build
 WORKDIR /app

@@ -6,7 +6,7 @@ export const clientMutants: readonly Mutant[] = [
     name: 'client: validity counts from the arrival of the response',
     violates: 'validity counts from before the answered attempt was sent',
     find: 'const mark = clockRate.answered(sent, clusterMs)',
-    replace: 'const mark = clockRate.answered(sent === null ? sent : timeline.mark(), clusterMs)',
+    replace: 'const mark = clockRate.answered(sent === null ? sent : this.#deps.timeline.mark(), clusterMs)',
     tests: ['test/simulation/clock/fixed-seeds.long.ts', 'test/simulation/clock/clock-faults.soak.ts'],
   },
   {
