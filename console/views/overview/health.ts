@@ -141,8 +141,9 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
       runbook: 'member-not-reporting',
     }
   }
-  // Without a leader, requests miss their deadlines whatever the load.
-  if (cluster.leader !== null && series.rejected.slice(-Math.ceil(RECENT_MS / stepMs)).some((rate) => rate > 0)) {
+  // In an outage, requests miss their deadlines whatever the load.
+  const isServing = cluster.leader !== null && !cluster.etcd?.problem
+  if (isServing && series.rejected.slice(-Math.ceil(RECENT_MS / stepMs)).some((rate) => rate > 0)) {
     const rejected = `In the last ${RECENT_MS / 1_000} s, requests were rejected`
     if (cluster.election && cluster.election.ageMs < RECENT_MS + SERIES_LAG_MS) {
       const advice = `${rejected}. Some miss their deadlines in any election; if it continues, the cause is overload.`

@@ -32,9 +32,10 @@ async function visitEveryPage(t: Test, page: Page, engine: string, reason: strin
     await banner(page).getByText(reason).waitFor()
     // The member reads the history from its own disk, so that page may have data, which the banner marks as old.
     if (name !== 'history') await page.locator('.empty').getByText(reason).first().waitFor()
+    // In the history, a setting may have changed from or to "none".
     t.notMatch(
       await page.getByRole('main').innerText(),
-      /Loading…|no such|No (?:history|events|recent)|Cannot load|\bnone\b/,
+      /Loading…|no such|No (?:history|events|recent)|Cannot load|(?<!→\s+)\bnone\b(?!\s+→)/,
       name,
     )
     await saveScreenshots(page, `outage-${engine}-${name}`)
