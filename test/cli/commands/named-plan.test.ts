@@ -29,12 +29,13 @@ t.test('a denied key is shown under the plan that its take named', async (t) => 
   t.match(await ok('quota top api --order denied'), / 1 +0 +pro +k\n$/)
 })
 
-t.test('a key that was never denied is shown under the plan of its last take', async (t) => {
-  const taken = 'under plan pro, which its last take named'
+t.test('a key that was never denied gets a hint with the plan of its last take', async (t) => {
   await ok('quota set llm --per-key --allowance 10/month --plan-allowance pro=500/month')
   await ok('quota take llm --key k --plan pro --cost 200')
-  t.strictSame(await shown('key llm k'), [`300 of 500 left ${taken}`, ''])
-  t.strictSame(await shown('grant llm k 5'), [`granted 5 to k; 305 of 505 left ${taken}`, ''])
+  const hint = /^assuming the default limit, but its last take was under plan pro; .* --under-plan pro\n/
+  t.match(await shown('key llm k'), ['0 of 10 left', hint])
+  t.match(await shown('grant llm k 5'), ['granted 5 to k; 0 of 15 left', hint])
+  t.strictSame(await shown('key llm k --under-plan pro'), ['305 of 505 left under plan pro', ''])
 })
 
 t.test('nothing is assumed if the quota has no plans', async (t) => {

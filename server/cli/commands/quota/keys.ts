@@ -54,15 +54,21 @@ async function planNote(
 }
 
 /**
- * Reads a key under the plan that its takes name. Returns null if there is none, after a warning if the
- * default limit may then be the wrong one.
+ * Reads a key under the plan that its last denied take named. Returns null if there is none, after a warning if the
+ * default limit may then be the wrong one. An admitted take is only a hint, because a downgrade may have followed it.
  */
 async function readUnderNamedPlan(http: HttpClient, name: string, key: string, io: Io) {
   const found = await findNamedPlan(http, name, key)
   if (found === null) return null
   const { plan, by } = found
+  if (plan !== null && by === 'last take') {
+    io.err(
+      `assuming the default limit, but its last take was under plan ${plan}; if that still applies, use "quota key" with --under-plan ${plan}\n`,
+    )
+    return null
+  }
   const body = plan && (await tryGet<Body<'KeyState'>>(http, keyPath(name, key, `?${new URLSearchParams({ plan })}`)))
-  if (body) return { body, note: ` under plan ${plan}, which its ${by} named` }
+  if (body) return { body, note: ` under plan ${plan}, which its last denied take named` }
   io.err('assuming the default limit; if takes of this key name a plan, use "quota key" with --under-plan\n')
   return null
 }
@@ -117,7 +123,7 @@ const key = command({
       '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
     }),
   notes: [
-    'A key without an assigned plan is shown under the plan that its takes last named, except with --json.',
+    'A key without an assigned plan is shown under the plan that its last denied take named, except with --json.',
     'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
     'The next month then ends on the new anchor day, so it can be short. To start a month now, use "quota subscribe".',
   ],
