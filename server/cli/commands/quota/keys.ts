@@ -57,7 +57,7 @@ async function planNote(
  * Reads a key under the plan that its last denied take named. Returns null if there is none, after a warning if the
  * default limit may then be the wrong one. An admitted take is only a hint, because a downgrade may have followed it.
  */
-async function readUnderNamedPlan(http: HttpClient, name: string, key: string, io: Io) {
+async function readUnderDeniedPlan(http: HttpClient, name: string, key: string, io: Io) {
   const found = await findNamedPlan(http, name, key)
   if (found === null) return null
   const { plan, by } = found
@@ -147,8 +147,8 @@ const key = command({
     warnOfUnreported(top ?? {}, io)
     if (settings.json) return io.out(jsonWithWaiting(response, waiting))
     const hasPlan = (response.body.plan ?? selected) !== undefined
-    const named = hasPlan ? null : await readUnderNamedPlan(http, name, key, io)
-    const { body, note } = named ?? {
+    const denied = hasPlan ? null : await readUnderDeniedPlan(http, name, key, io)
+    const { body, note } = denied ?? {
       body: response.body,
       note: await planNote(http, name, response.body.plan, selected),
     }
@@ -207,9 +207,9 @@ const grant = command({
       .catch(explainOlderServer)
     const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
     if (settings.json) return io.out(jsonLine(response))
-    const named = plan === undefined ? await readUnderNamedPlan(http, name, key, io) : null
-    io.out(changedText(what, named ?? response, io))
-    if (!takesBack) warnOfExcess(named ?? response, io)
+    const denied = plan === undefined ? await readUnderDeniedPlan(http, name, key, io) : null
+    io.out(changedText(what, denied ?? response, io))
+    if (!takesBack) warnOfExcess(denied ?? response, io)
   },
 })
 
@@ -237,9 +237,9 @@ const reset = command({
     const http = connect(settings, io)
     const response = await http.request<Body<'KeyChanged'>>({ method: 'POST', path })
     if (settings.json) return io.out(jsonLine(response))
-    const named = await readUnderNamedPlan(http, name, key, io)
+    const denied = await readUnderDeniedPlan(http, name, key, io)
     const part = only === undefined ? '' : only === 'rates' ? 'the rates of ' : `the allowance per ${only} of `
-    io.out(changedText(`reset ${part}${keyText(key)}`, named ?? response, io, only))
+    io.out(changedText(`reset ${part}${keyText(key)}`, denied ?? response, io, only))
     if (only === 'rates') return
     const { usage = [] } = (await tryGet<Body<'KeyState'>>(http, keyPath(name, key))) ?? {}
     for (const { per, cleared } of usage)
