@@ -9,7 +9,7 @@
  * | `sh service`   | runs in the background until it listens on port 3000                                          |
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
  * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.soak.ts                    |
- * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
+ * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run here; test/guest/ covers some      |
  * | `js sql`, `python sql` | needs a database. Not run here, but by test/client/sql/servers.long.ts                |
  * | `LANG program` | a service or its schema. Not run here, but by a test of its page that uses programs.ts        |
  * | `LANG envoy`   | needs Envoy. Not run here, but by test/deploy/envoy.soak.ts                                   |
