@@ -303,18 +303,25 @@ function withPath(path: string, message: string): string {
   return message.includes(path) ? message : `${path}: ${message}`
 }
 
-/** Shuts down on a signal. Exits 0 after a clean shutdown, and 1 if the shutdown failed or timed out. */
+/**
+ * Shuts down on a signal. Exits 0 after a clean shutdown, and 1 if the shutdown failed, timed out or was cut short.
+ *
+ * The stop signals keep one listener throughout. close-with-grace replaces its listeners when the shutdown begins, and
+ * a duplicate signal that arrived in between would kill the process.
+ */
 function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
-  closeWithGrace(
+  let stopSignal: NodeJS.Signals | undefined
+  let startedMs: number | undefined
+  const { close } = closeWithGrace(
     {
       delay: CLOSE_MS_MAX + (server.gatewayUrl === undefined ? 0 : GATEWAY_LIMITS.unreadyMs),
       logger: false,
-      skip: [...CRASH_SIGNALS, 'uncaughtException', 'unhandledRejection', 'beforeExit'],
+      skip: [...STOP_SIGNALS, ...CRASH_SIGNALS, 'uncaughtException', 'unhandledRejection', 'beforeExit'],
       onTimeout: (ms) => telemetry.log('error', 'not stopped in time', { ms }),
     },
     async ({ signal }) => {
-      ignoreDuplicateSignals()
-      telemetry.log('info', 'stopping', { signal })
+      startedMs = performance.now()
+      telemetry.log('info', 'stopping', { signal: signal ?? stopSignal })
       try {
         await server.close()
       } catch (error) {
@@ -324,15 +331,11 @@ function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
       telemetry.log('info', 'stopped')
     },
   )
-}
-
-/** During shutdown, another signal forces an exit only if it arrives after DUPLICATE_SIGNAL_MS. */
-function ignoreDuplicateSignals(): void {
-  const startedMs = performance.now()
   for (const signal of STOP_SIGNALS) {
-    process.removeAllListeners(signal)
     process.on(signal, () => {
-      if (performance.now() - startedMs > DUPLICATE_SIGNAL_MS) process.exit(EXIT.rejected)
+      stopSignal = signal
+      if (startedMs === undefined) close()
+      else if (performance.now() - startedMs > DUPLICATE_SIGNAL_MS) process.exit(EXIT.rejected)
     })
   }
 }
