@@ -5,12 +5,15 @@
  */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 
 /** The ranges lie above 10,080, the last port that `fetch` blocks, and below 32,768, where Linux's ephemeral ports start. */
 const FIRST = 10_100
 const PORTS_PER_PROCESS = 40
 const PROCESSES = 550
-const TRIES = 20
+/** The tries are spread over 10 s, because a process that was just killed keeps its ports until it has exited. */
+const TRIES = 200
+const RETRY_MS = 50
 
 /** Offset of the next candidate. It rotates, so that a port is reused only after all the others. */
 let next = 0
@@ -36,6 +39,7 @@ export async function freePorts(count: number): Promise<number[]> {
     const ports = Array.from({ length: count }, (_, at) => base + next + at)
     next += count
     if (await areFree(ports)) return ports
+    await sleep(RETRY_MS)
   }
   throw new Error(`cannot find ${count} consecutive free ports from ${base}`)
 }
