@@ -38,11 +38,13 @@ const versions = fc.record({ min: version, max: version })
 const peer = fc
   .tuple(fc.stringMatching(/^[a-z0-9]{1,9}$/), fc.stringMatching(/^[a-z0-9]{1,9}$/))
   .map((both) => both.join('@'))
+/** The decoder rejects a field with this name. */
+const ask = fc.jsonValue().filter((value) => !JSON.stringify(value).includes('"__proto__":'))
 const handshakes: fc.Arbitrary<Handshake> = fc.oneof(
   fc.record({ kind: fc.constant('hello'), versions, clusterId: name, from: name, to: name, nonce: name }),
   fc.record({ kind: fc.constant('welcome'), version, clusterId: name, from: name, nonce: name }),
   fc.record({ kind: fc.constant('refused'), code: fc.constantFrom(...Object.values(REFUSED)), detail: name }),
-  fc.record({ kind: fc.constant('ask'), ask: fc.jsonValue() }),
+  fc.record({ kind: fc.constant('ask'), ask }),
 )
 const answers: fc.Arbitrary<BootstrapAnswer> = fc.oneof(
   fc.record({ kind: fc.constantFrom('empty', 'busy'), peer }),
