@@ -22,7 +22,7 @@ import {
 import { type Draft, entriesFromDrafts } from '../log/index.js'
 import { nextTokenFloor, type Store } from '../storage/index.js'
 import { Appender, type AppenderOptions } from './appender.js'
-import { type MemberValue, type SnapshotValue, type Stored, sameBytes } from './control.js'
+import { type MemberValue, parseControl, type SnapshotValue, type Stored, sameBytes } from './control.js'
 import type { LocalCopy } from './local-copy.js'
 import type { ClusterControl } from './reader.js'
 import { uploadSnapshot } from './snapshots.js'
@@ -144,7 +144,7 @@ export class Leader {
     }, fatal)
   }
 
-  /** Deletes a member's registration. Resolves with false if it has changed, or the leadership has ended. */
+  /** Deletes a member's registration. Resolves with false if another process has it, or the leadership has ended. */
   async unregister(member: Stored<MemberValue>): Promise<boolean> {
     const { session, leader } = this.#options
     const name = memberOf(member.peer)
@@ -155,7 +155,13 @@ export class Leader {
       { key, value: member.stored },
     ]
     const result = await session.transact({ compare, success, failure: [{ kind: 'get', key }] }, () => !this.#stopped)
-    return result?.results[0]?.length === 0
+    const found = result?.results[0]
+    if (found === undefined) return false
+    if (found.length === 0) return true
+    // The process may have marked its registration as stopped since the last poll.
+    const current = parseControl(session.keys, found).members.get(name)
+    const hasJustStopped = current?.nonce === member.nonce && current.stopped === true && member.stopped !== true
+    return hasJustStopped && this.unregister(current)
   }
 
   stop(): void {

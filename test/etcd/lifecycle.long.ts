@@ -142,6 +142,18 @@ t.test('a tenth member is rejected until a stopped one is removed', async (t) =>
   t.same(votersOf(tenth), cluster.running.map(({ name }) => name).sort())
 })
 
+t.test('a member can be removed as soon as it has stopped, even before the leader has polled again', async (t) => {
+  for (let delayMs = 0; delayMs < ETCD_LIMITS.leaderPollMs; delayMs += 30) {
+    const cluster = await onModel(t, 3)
+    const [{ leader }, [removed]] = [cluster, cluster.followers]
+    await cluster.advance(delayMs)
+    await removed.stop()
+    await cluster.advance(20)
+    await cluster.until(leader.replica.changeMembers({ kind: 'remove', member: removed.name }))
+    t.same(votersOf(leader), cluster.running.map(({ name }) => name).sort(), `stopped after ${delayMs} ms`)
+  }
+})
+
 t.test('if ten members start at once, nine serve and the other one exits', async (t) => {
   const cluster = await onModel(t, 0)
   for (let count = 0; count <= LIMITS.votersMax; count++) cluster.add().launch()
