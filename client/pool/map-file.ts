@@ -4,9 +4,11 @@
  * corrupt or belongs to another pool is ignored with a warning.
  */
 import { createHash } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
 import { decodeMap, decodeStates, type PublishedMap, type PublishedStates } from '@leasehold/protocol'
+import type { Clocks } from '../time/clocks.js'
+import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 
 /** The map and state frames, as a member sent them. */
 export interface SavedMap {
@@ -15,55 +17,101 @@ export interface SavedMap {
   readonly states: Uint8Array
 }
 
-/** The minimum time between writes. */
+export interface LoadedMap {
+  readonly clusterId: string
+  readonly map: PublishedMap
+  /** The undecoded frame of the map. */
+  readonly frame: Uint8Array
+  readonly states: PublishedStates
+}
+
+export interface MapFileDeps {
+  readonly clocks: Clocks
+  readonly wheel: TimerWheel
+  readonly warn: (detail: string) => void
+}
+
+/** The minimum time between writes, except for the last one. */
 const WRITE_EVERY_MS = 10_000
 const LAYOUT = 1
 
 export class PoolMapFile {
   readonly path: string
   readonly #pool: string
-  readonly #warn: (detail: string) => void
-  /** The write in progress, or the last one. Never rejects. */
-  written: Promise<void> = Promise.resolve()
-  #writing = false
+  readonly #temporary: string
+  readonly #deps: MapFileDeps
+  /** The latest map, until its write starts. */
+  #unsaved: SavedMap | null = null
+  /** The write in progress. Never rejects. */
+  #writing: Promise<void> | null = null
   #notBeforeMs = Number.NEGATIVE_INFINITY
+  readonly #alarm = new Alarm(() => this.#writeWhenDue())
   #warned = false
 
-  constructor(path: string, pool: string, warn: (detail: string) => void) {
+  constructor(path: string, pool: string, deps: MapFileDeps) {
     this.path = path
     this.#pool = pool
-    this.#warn = warn
+    this.#temporary = `${path}.${process.pid}.new`
+    this.#deps = deps
   }
 
-  read(): { readonly clusterId: string; readonly map: PublishedMap; readonly states: PublishedStates } | null {
+  read(): LoadedMap | null {
     try {
       const { clusterId, map, states } = parse(readFileSync(this.path, 'utf8'))
-      const saved = { clusterId, map: decodeMap(map), states: decodeStates(states) }
+      const saved = { clusterId, map: decodeMap(map), frame: map, states: decodeStates(states) }
       if (saved.map.map.name === this.#pool) return saved
-      this.#warn(`ignoring ${this.path}: it holds the map of ${saved.map.map.name}, not of ${this.#pool}`)
+      this.#deps.warn(`ignoring ${this.path}: it holds the map of ${saved.map.map.name}, not of ${this.#pool}`)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-      this.#warn(`ignoring the pool map in ${this.path}: ${(error as Error).message}`)
+      this.#deps.warn(`ignoring the pool map in ${this.path}: ${(error as Error).message}`)
     }
     return null
   }
 
-  /** Starts a write. Returns false if it is too soon after the last one; the caller tries again with a later frame. */
-  write(saved: SavedMap, nowMs: number): boolean {
-    if (this.#writing || nowMs < this.#notBeforeMs) return false
-    this.#writing = true
+  /** Writes the map as soon as the time between writes allows, unless a later map replaces it first. */
+  save(saved: SavedMap): void {
+    this.#unsaved = saved
+    this.#writeWhenDue()
+  }
+
+  /** Resolves once the latest map is in the file, or its write has failed. */
+  async close(): Promise<void> {
+    const saved = this.#unsaved
+    this.#unsaved = null
+    this.#deps.wheel.clear(this.#alarm)
+    await this.#writing
+    if (saved === null) return
+    // Synchronous, because a test in simulated time cannot wait for real I/O.
+    try {
+      writeFileSync(this.#temporary, serialize(saved))
+      renameSync(this.#temporary, this.path)
+    } catch (error) {
+      this.#warnOnce(error as Error)
+    }
+  }
+
+  #writeWhenDue(): void {
+    const saved = this.#unsaved
+    if (saved === null || this.#writing !== null) return
+    const nowMs = this.#deps.clocks.monotonicMs()
+    if (nowMs < this.#notBeforeMs) {
+      this.#deps.wheel.set(this.#alarm, this.#notBeforeMs)
+      return
+    }
+    this.#unsaved = null
     this.#notBeforeMs = nowMs + WRITE_EVERY_MS
-    const temporary = `${this.path}.${process.pid}.new`
-    this.written = writeFile(temporary, serialize(saved))
-      .then(() => rename(temporary, this.path))
-      .catch((error: Error) => {
-        if (!this.#warned) this.#warn(`cannot save the map of pool ${this.#pool}: ${error.message}`)
-        this.#warned = true
-      })
+    this.#writing = writeFile(this.#temporary, serialize(saved))
+      .then(() => rename(this.#temporary, this.path))
+      .catch((error: Error) => this.#warnOnce(error))
       .finally(() => {
-        this.#writing = false
+        this.#writing = null
+        this.#writeWhenDue()
       })
-    return true
+  }
+
+  #warnOnce(error: Error): void {
+    if (!this.#warned) this.#deps.warn(`cannot save the map of pool ${this.#pool}: ${error.message}`)
+    this.#warned = true
   }
 }
 

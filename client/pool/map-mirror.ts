@@ -48,7 +48,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
   #file: PoolMapFile | null = null
   /** The undecoded frame of the current map. */
   #frame: Uint8Array | null = null
-  /** The map or the worker states have changed since the file was written. */
+  /** The map or the worker states have changed since they were last passed to the file. */
   #dirty = false
   /** Whether listeners were last told that the map is stale. */
   #wasStale = false
@@ -87,6 +87,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     const saved = file.read()
     if (saved === null) return
     this.#map.applyMap(saved.map, saved.clusterId)
+    this.#frame = saved.frame
     this.#map.applyStates(saved.states, Number.NEGATIVE_INFINITY)
     this.#wasStale = true
   }
@@ -138,13 +139,13 @@ export class PoolMapMirror implements PoolFrameReceiver {
     this.subscribe()
   }
 
-  /** Resolves once any write of the file has finished. Safe to call twice. */
+  /** Resolves once the latest map is saved. Safe to call twice. */
   async close(): Promise<void> {
     if (!this.#closed) this.#unsubscribe(this.#options.deps())
     this.#closed = true
     for (const waiter of [...this.#waiters]) waiter.failed(closedError('no'))
     this.#listeners.clear()
-    await this.#file?.written
+    await this.#file?.close()
   }
 
   // PoolFrameReceiver
@@ -164,7 +165,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     const nowMs = this.#options.deps().clocks.monotonicMs()
     const changed = this.#map.applyStates(states, nowMs)
     if (changed) this.#dirty = true
-    this.#save(frame, nowMs)
+    this.#save(frame)
     for (const waiter of [...this.#waiters]) waiter.done()
     if (changed) this.#notify('states')
     if (this.stale) return
@@ -173,10 +174,11 @@ export class PoolMapMirror implements PoolFrameReceiver {
     if (this.#listeners.size > 0 && this.#alarm.bucket < 0) this.#scheduleStaleCheck()
   }
 
-  #save(states: Uint8Array, nowMs: number): void {
+  #save(states: Uint8Array): void {
     const { clusterId = '' } = this.current ?? {}
     if (!this.#dirty || this.#frame === null) return
-    if (this.#file?.write({ clusterId, map: this.#frame, states }, nowMs)) this.#dirty = false
+    this.#file?.save({ clusterId, map: this.#frame, states })
+    this.#dirty = false
   }
 
   #rejected(error: LeaseholdError): void {

@@ -65,7 +65,7 @@ export class PoolApi {
     const open = this.#open.get(name) ?? this.#openPool(name)
     if (file !== undefined && open.file === undefined) {
       open.file = file
-      open.mirror.persistTo(new PoolMapFile(file, name, this.#deps.warn))
+      open.mirror.persistTo(new PoolMapFile(file, name, this.#deps))
     }
     if (file !== undefined && file !== open.file)
       throw invalidArgument(`pool ${name} already saves its map to ${open.file}`)

@@ -69,7 +69,8 @@ export interface PoolPage {
 export interface PoolOptions {
   /**
    * A file that stores the map across restarts, so that the process can route even if it starts while the cluster is
-   * unreachable. Use one file per pool. A corrupt file is ignored, with a process warning.
+   * unreachable. A change is saved within 10 s, or when the client closes. Use one file per pool. A corrupt file is ignored,
+   * with a process warning.
    */
   readonly file?: string | undefined
 }

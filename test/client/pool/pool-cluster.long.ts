@@ -1,11 +1,12 @@
 /** Pool maps across member failures. The members are scripted, so they can send what real ones send only rarely. */
 
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { STALE_MS } from '@leasehold/client/internals'
 import { appendHistory, ERRORS, encodeMap, encodeStates, NO_HISTORY, OK, OP, type PoolMap } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { scaled } from '../../support/effort.js'
 import { poolMap, workers } from '../../support/pool-maps.js'
+import { waitFor } from '../../support/until.js'
 import { error, type FakeMember, type Received } from '../support/fake.js'
 import { FakeCluster } from '../support/fake-cluster.js'
 
@@ -183,6 +184,47 @@ t.test('a map file that is corrupt, has another layout or is for another pool is
   t.match(cluster.warnings.pop(), /holds the map of ingest, not of other/)
   t.equal(started.pool('ingest', { file }).version, 9)
   await started.close()
+})
+
+t.test('a map that arrives soon after a write of the file is saved too', async (t) => {
+  async function receiveSecondMap(t: Test) {
+    const file = `${t.testdir()}/map`
+    const { cluster, client, pool, maps, advance } = setUpPublishers(t, 1)
+    client.pool('ingest', { file })
+    await cluster.time.until(pool.ready())
+    maps.set(cluster.used, poolMap({ version: 10 }))
+    await advance(1)
+    t.equal(pool.version, 10)
+    const savedVersion = () => cluster.client().pool('ingest', { file }).version
+    return { file, cluster, client, savedVersion }
+  }
+
+  await t.test('when the client closes', async (t) => {
+    const { client, savedVersion } = await receiveSecondMap(t)
+    await client.close()
+    t.equal(savedVersion(), 10)
+  })
+
+  await t.test('after 10 s, even if the cluster has stopped', async (t) => {
+    const { file, cluster, savedVersion } = await receiveSecondMap(t)
+    cluster.used.kill()
+    await waitFor('the first map is saved', () => existsSync(file))
+    await cluster.time.advance(8_000)
+    t.equal(savedVersion(), 9)
+    await cluster.time.advance(2_000)
+    await waitFor('the second map is saved', () => savedVersion() === 10)
+  })
+})
+
+t.test('a map file that cannot be written causes one warning, and close() succeeds', async (t) => {
+  const { cluster, client, pool, maps, advance } = setUpPublishers(t, 1)
+  client.pool('ingest', { file: `${t.testdir()}/missing/map` })
+  await cluster.time.until(pool.ready())
+  maps.set(cluster.used, poolMap({ version: 10 }))
+  await advance(1)
+  await client.close()
+  t.equal(cluster.warnings.length, 1)
+  t.match(cluster.warnings.pop(), /cannot save the map of pool ingest: ENOENT/)
 })
 
 t.test('a map without history, as 0.2.0 sends and saves it, is replaced by the same version with one', async (t) => {

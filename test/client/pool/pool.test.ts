@@ -1,6 +1,8 @@
 /** Routing by a pool's map, tested against an in-memory server in simulated time. */
+import { existsSync } from 'node:fs'
 import type { Client, Pool, PoolChange, PoolWorker } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
+import { waitFor } from '../../support/until.js'
 import { claim, failure } from '../support/assertions.js'
 
 const TENANTS = Array.from({ length: 50 }, (_, i) => `tenant-${i}`)
@@ -109,6 +111,29 @@ claim('a map file is used if the cluster is down at startup', async (t, cluster)
   await cluster.start()
   await cluster.advance(2_000)
   t.match(second, { stale: false, version: pool.version })
+})
+
+claim('a client that starts from a map file saves later changes of worker states', async (t, cluster) => {
+  const file = `${t.testdir()}/ingest.map`
+  const workers = await createPoolWithWorkers(cluster, cluster.client(), 3, { forgetMs: 600_000 })
+  const openWithFile = async (client: Client) => {
+    const pool = client.pool('ingest', { file })
+    await cluster.until(pool.ready())
+    return pool
+  }
+  const first = cluster.client()
+  const { version } = await openWithFile(first)
+  // Simulated time must not pass during the write, or the workers would expire.
+  await waitFor('the map is saved', () => existsSync(file))
+  await cluster.until(first.close())
+  const second = cluster.client()
+  const pool = await openWithFile(second)
+  await keepCheckingIn(cluster, workers.slice(1), 13)
+  t.equal(pool.version, version, 'only the states have changed')
+  await cluster.until(second.close())
+  await cluster.stop()
+  const shard = cluster.client().pool('ingest', { file }).shardOf('x', { size: 3 })
+  t.match(shard.workers, [{ state: 'up' }, { state: 'up' }, { id: 'w0', state: 'down' }])
 })
 
 claim('ready() reports why there is no map', async (t, cluster) => {
