@@ -28,8 +28,6 @@ const FAILURES_MAX = 3
 /** A call that throws after this long, such as a stream that is dropped, starts a new count. */
 const LONG_CALL_MS = 300_000
 const RETRY_MS = { base: 500, max: 2_000 }
-/** Only hanging calls cause a longer backoff than this. It ends when they return, so the owner polls it. */
-const ERROR_BACKOFF_MS_MAX = errorBackoffMs(Number.POSITIVE_INFINITY)
 const BACKOFF_POLL_MS = 1_000
 
 /** What a partition's earlier tenures mean for a new one. */
@@ -176,7 +174,8 @@ export class Tenure<State> {
   async #waitOutBackoff(): Promise<void> {
     const { clocks } = this.#deps
     const { partition } = this
-    const isPolled = this.#backoffMs > ERROR_BACKOFF_MS_MAX
+    // A backoff that the failures do not explain is caused by hanging calls. It ends with them, so it is polled.
+    const isPolled = this.#backoffMs > errorBackoffMs(this.#failures)
     let endMs = clocks.monotonicMs() + this.#backoffMs
     for (let polls = 0; this.kept; polls++) {
       const ownMs = this.#owner.ownBackoffMs(partition, this.#grant.outcomes?.recorded !== undefined)

@@ -113,6 +113,25 @@ class Failures(PartitionCase):
         unblock.set()
         until(lambda: other.owned and self.held() == [1, 2])
 
+    def test_the_short_backoff_of_the_partition_that_probes_also_ends_when_its_calls_return(self):
+        unblock, tries = threading.Event(), [0, 0]
+
+        def work(partition, lease, ending, state):
+            tries[partition] += 1
+            if (count := tries[partition]) <= 3:
+                expire(lease)
+                until(lambda: self.slot(partition)["hangingCalls"] == count)
+                until(lambda: count < 3 or self.slot(1 - partition)["hangingCalls"] == 3)
+                lease.release()
+                unblock.wait()
+            return "idle"
+
+        worker = self.start(work, count=2)
+        self.addCleanup(unblock.set)
+        worker.reported("partition 0 still hang, so it does not run until one returns, or for 1 min")
+        unblock.set()
+        until(lambda: min(tries) > 3)
+
     def test_a_hung_task_is_canceled_and_its_worker_leaves_for_a_while(self):
         leases = []
 

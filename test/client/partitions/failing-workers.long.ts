@@ -67,6 +67,17 @@ for (const [size, outageMs, withinMs] of [
   })
 }
 
+// With 35 s, the lock ends during the first backoff of the partition that probes, which is as short as one after errors.
+for (const lockMs of [15_000, 35_000, 65_000, 200_000]) {
+  testFleet(`every partition runs as soon as a table lock of ${lockMs} ms ends`, async (t, fleet, cluster) => {
+    let lock: Promise<void> = Promise.resolve()
+    await fleet.start(1, { count: 3 }, () => lock.then(() => 'idle'))
+    lock = fleet.sleep(lockMs)
+    await cluster.advance(lockMs + 3_000)
+    t.strictSame(await fleet.runningDuring(2_000), [0, 1, 2])
+  })
+}
+
 for (const [others, work, waits] of [
   ['works', () => 'idle' as const, true],
   ['is broken', fail, false],

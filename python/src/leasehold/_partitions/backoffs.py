@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import math
 
-ERROR_BACKOFF_MAX = 30.0
+_ERROR_BACKOFF_MAX = 30.0
 _ERROR_BACKOFF_FIRST = 0.25
 _HANG_BACKOFF = (0.0, 0.0, 0.0, 300.0, 3600.0, math.inf)  # By the number of hanging calls.
 
 
 def error_backoff(failures: int) -> float:
     """After this many failed rounds in a row: 1 s after three, and 30 s after eight."""
-    return min(ERROR_BACKOFF_MAX, _ERROR_BACKOFF_FIRST * 2.0 ** min(failures - 1, 16)) if failures else 0.0
+    return min(_ERROR_BACKOFF_MAX, _ERROR_BACKOFF_FIRST * 2.0 ** min(failures - 1, 16)) if failures else 0.0
 
 
 def hang_backoff(calls: int) -> float:

@@ -26,7 +26,7 @@ from .._transport.backoff import jitter
 from .._transport.lanes import Lane
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Grant
-from .backoffs import ERROR_BACKOFF_MAX
+from .backoffs import error_backoff
 from .group import NO_CALL, Group
 from .health import FailedTenure
 from .jobs import Jobs
@@ -235,8 +235,8 @@ class Tenure:
 
     async def _wait_out_backoff(self) -> None:
         """An acquire gets the lowest free partition, so a partition in backoff stays held."""
-        # Only hanging calls cause such a long backoff. It ends when they return, so the owner polls it.
-        is_polled, is_first = self._backoff > ERROR_BACKOFF_MAX, True
+        # A backoff that the failures do not explain is caused by hanging calls. It ends with them, so it is polled.
+        is_polled, is_first = self._backoff > error_backoff(self._failures), True
         while self._backoff_end is not None and self.kept:
             own = self._worker.own_backoff(self.partition, bool(self.grant.outcomes and self.grant.outcomes.recorded))
             self._backoff = max(0.0, self._backoff_end - time.monotonic(), own)
