@@ -174,7 +174,7 @@ export class Tenure<State> {
   async #waitOutBackoff(): Promise<void> {
     const { clocks } = this.#deps
     const { partition } = this
-    // A backoff that the failures do not explain is caused by hanging calls. It ends with them, so it is polled.
+    // Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
     const isPolled = this.#backoffMs > errorBackoffMs(this.#failures)
     let endMs = clocks.monotonicMs() + this.#backoffMs
     for (let polls = 0; this.kept; polls++) {

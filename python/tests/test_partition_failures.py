@@ -26,6 +26,13 @@ class Failures(PartitionCase):
     def slot(self, partition):
         return next((one for one in self.member.job(self.name)["slots"] if one["slot"] == partition), {})
 
+    def hang(self, lease, unblock, is_reported):
+        """The release stands in for the expiry at the cluster, which comes after the report."""
+        expire(lease)
+        until(is_reported)
+        lease.release()
+        unblock.wait()
+
     def test_three_failures_end_the_tenure_and_the_next_starts_afresh_after_a_backoff(self):
         calls = []
 
@@ -96,11 +103,7 @@ class Failures(PartitionCase):
         def work(partition, lease, ending, state):
             tries.append(lease.token)
             if len(tries) <= 3:
-                expire(lease)
-                # The release stands in for the expiry at the cluster, which comes after the report.
-                until(lambda: self.slot(0)["hangingCalls"] == len(tries))
-                lease.release()
-                unblock.wait()
+                self.hang(lease, unblock, lambda: self.slot(0)["hangingCalls"] == len(tries))
             return "idle"
 
         hung = self.start(work, count=1)
@@ -119,11 +122,9 @@ class Failures(PartitionCase):
         def work(partition, lease, ending, state):
             tries[partition] += 1
             if (count := tries[partition]) <= 3:
-                expire(lease)
-                until(lambda: self.slot(partition)["hangingCalls"] == count)
-                until(lambda: count < 3 or self.slot(1 - partition)["hangingCalls"] == 3)
-                lease.release()
-                unblock.wait()
+                # Partition 0 probes only if both partitions have three hanging calls.
+                awaited = (0, 1) if count == 3 else (partition,)
+                self.hang(lease, unblock, lambda: all(self.slot(one)["hangingCalls"] == count for one in awaited))
             return "idle"
 
         worker = self.start(work, count=2)

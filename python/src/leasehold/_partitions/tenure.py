@@ -235,7 +235,7 @@ class Tenure:
 
     async def _wait_out_backoff(self) -> None:
         """An acquire gets the lowest free partition, so a partition in backoff stays held."""
-        # A backoff that the failures do not explain is caused by hanging calls. It ends with them, so it is polled.
+        # Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
         is_polled, is_first = self._backoff > error_backoff(self._failures), True
         while self._backoff_end is not None and self.kept:
             own = self._worker.own_backoff(self.partition, bool(self.grant.outcomes and self.grant.outcomes.recorded))
