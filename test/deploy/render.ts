@@ -6,7 +6,7 @@ import { outputOf } from './programs.js'
 export const CHART = join(import.meta.dirname, '..', '..', '..', 'deploy', 'helm', 'leasehold')
 
 /** The chart of a release, as `git archive RELEASE:deploy/helm leasehold` packs it. */
-export const releasedChart = (version: '0.3.0' | '0.4.0' | '0.5.0'): string =>
+export const releasedChart = (version: '0.3.0' | '0.4.0' | '0.5.0' | '0.6.0'): string =>
   join(CHART, '..', '..', '..', 'test', 'deploy', 'charts', `${version}.tar.gz`)
 
 /** The least that the chart requires. */

@@ -10,6 +10,7 @@ import {
   type ChainVerifier,
   type EventBody,
   SETTING_HISTORY_FORMAT,
+  SUBSCRIPTION_FORMAT,
   USAGE_RECORD_FORMAT,
 } from '@leasehold/protocol'
 import t from '#tap'
@@ -97,14 +98,16 @@ t.test('usage by plan, and events with details', async (t) => {
   await current.quota('q').reserve(200, { key: 'acme' })
   await current.grantTokens('q', 'acme', 7)
   await current.setKeyAnchor('q', 'acme', 5)
-  const { billable, ...listed } = (await current.listUsage('q')).usage[0]!
+  const billed = (await current.listUsage('q')).usage[0]!
+  const { billable, ...listed } = billed
   const detailed = { ...listed, plans: listed.plans.map(({ billable, ...part }) => part) }
   const { reserved, cleared, clearedReserved, plans, ...row } = detailed
   t.strictSame([row.used, reserved, cleared, clearedReserved, plans.length], [204, 200, 30, 30, 2])
   for (const [at, client] of released.entries()) {
     const { format } = RELEASES[at]!
     if (format < ALLOWANCE_FORMAT) continue
-    t.strictSame((await client.listUsage('q')).usage, [format < USAGE_RECORD_FORMAT ? row : detailed])
+    const known = format < USAGE_RECORD_FORMAT ? row : format < SUBSCRIPTION_FORMAT ? detailed : billed
+    t.strictSame((await client.listUsage('q')).usage, [known])
     t.match(await client.getKey('q', 'acme'), { remaining: 703, limit: 907 })
   }
   await released[0]!.deleteQuota('q')

@@ -6,7 +6,7 @@ import { CHART, objectOf, REQUIRED_VALUES, releasedChart, render } from '../depl
 
 const skip = programsMissing('helm')
 
-for (const version of ['0.3.0', '0.4.0', '0.5.0'] as const) {
+for (const version of ['0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const) {
   t.test(`${version}: the chart accepts its values, and keeps immutable fields`, { skip }, async (t) => {
     const defaults = parse(await outputOf(['helm', 'show', 'values', releasedChart(version)]))
     for (const [section, values] of Object.entries(REQUIRED_VALUES)) Object.assign(defaults[section], values)

@@ -79,7 +79,7 @@ async function useUsageRecords(url: string, key: string): Promise<void> {
   await client.setQuota(key, { bandwidths: ['10/s'], allowances: [] })
 }
 
-for (const { format } of RELEASES) {
+for (const { format } of RELEASES.slice(0, -1)) {
   t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
     const released = new ReleasedData(format)
     const [dataPath, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]

@@ -125,6 +125,14 @@ def program_of_0_5_0(client):
     assert [client.delete_quota("billed") for _ in range(2)] == [True, False]
 
 
+def program_of_0_6_0(client):
+    client.set_quota("paid", per_key=True, allowances="100/month", plans={"pro": {"allowances": "1000/month"}})
+    paid = client.quota("paid")
+    assert [paid.subscribe(KEY, plan="pro", idempotency_key=KEY).replayed for _ in range(2)] == [False, True]
+
+
+PROGRAMS = {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0, "0.5.0": program_of_0_5_0, "0.6.0": program_of_0_6_0}
+
 for version in VERSIONS:
     with Client(URL, name="billing", timeout=HANG) as client:
-        {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0, "0.5.0": program_of_0_5_0}[version](client)
+        PROGRAMS[version](client)

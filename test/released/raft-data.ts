@@ -18,13 +18,13 @@ import { type Body, DAY_MS, request, untilFormat } from './workload.js'
 
 const NAMES = ['n1', 'n2', 'n3']
 
-for (const { version, format } of RELEASES) {
+for (const { version, format } of RELEASES.slice(0, -1)) {
   const released = new ReleasedData(format)
   const { seen, backup } = released
 
   t.test(`${version}: a server that was stopped`, (t) => assertOpens(t, format, 'stopped'))
   // data.test.ts has the newest release.
-  if (version !== RELEASES.at(-1)!.version)
+  if (version !== RELEASES.at(-2)!.version)
     t.test(`${version}: a server that was killed`, (t) => assertOpens(t, format, 'killed'))
 
   t.test(`${version}: three members that were killed together restart at new addresses`, async (t) => {

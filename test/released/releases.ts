@@ -10,6 +10,7 @@ export const RELEASES = [
   { version: '0.3.0', format: 4 },
   { version: '0.4.0', format: 5 },
   { version: '0.5.0', format: 6 },
+  { version: '0.6.0', format: 7 },
 ] as const
 
 export type Release = (typeof RELEASES)[number]
