@@ -9,8 +9,11 @@ import type { Admission, AdmitOptions, TryTakeResult } from './types.js'
 
 /** A registered symbol, because the middleware may come from another copy of this library than the client. */
 export const INTERNALS: unique symbol = Symbol.for('leasehold.quota.internals')
-/** The client's method that returns its breaker. A keyed take needs no `Quota` handle, which could evict another. */
-export const BREAKER: unique symbol = Symbol.for('leasehold.quota.breaker')
+/**
+ * The client's property with its breaker, so that a keyed take needs no `Quota` handle, which could evict another. It is not
+ * a method, which a wrapper of the client would intercept, or call with the wrong `this`.
+ */
+export const BREAKER: unique symbol = Symbol.for('leasehold.client.breaker')
 
 export interface QuotaInternals {
   /** The takes that wait for a key. */

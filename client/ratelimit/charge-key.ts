@@ -2,13 +2,15 @@
 import { NO_KEY } from '@leasehold/protocol'
 import { invalidArgument, LeaseholdError, NeverAdmittedError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
-import { BREAKER, type QuotaInternals } from '../quota/internals.js'
+import type { QuotaInternals } from '../quota/internals.js'
 import { type KnownQuota, PROGRAMMING_ERRORS, responseTo } from '../quota/outage-policy.js'
 import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
 import {
+  breakerOf,
   type DisconnectSignal,
   hiddenErrorOf,
+  ifAvailable,
   internalsOf,
   type Limiter,
   logUnchecked,
@@ -31,13 +33,13 @@ export function chargeKey(
   const { cost } = charge
   const key = charge.key ?? NO_KEY
   const timeout = timeoutMsOf(options)
-  const breaker = (limiter as { [BREAKER]?(): Breaker })[BREAKER]?.()
-  if (breaker?.isSilent && !limiter.closed && passesInOutage(breaker, name, options)) {
+  const breaker = breakerOf(limiter)
+  if (breaker?.isSilent && !ifAvailable(() => limiter.closed) && passesInOutage(breaker, name, options)) {
     if (breaker.tryBypass(timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS)))
       return logUnchecked(breaker, name, PASSES)
   }
   // Behind another take of its key, a request may wait for tokens without any reply of its own.
-  const isBehind = breaker && wait !== undefined && internalsOf(limiter.quota(name))?.keys.has(key)
+  const isBehind = breaker && wait !== undefined && quotaOf(limiter, name)?.keys.has(key)
   const start = isBehind ? undefined : breaker?.start()
   const unanswered = (): void => {
     if (passesInOutage(breaker, name, options)) breaker?.unanswered(name, start)
@@ -71,7 +73,7 @@ export function chargeKey(
     },
     (error: unknown) => {
       if (!(error instanceof LeaseholdError)) throw error
-      const quota = isOutage(error.code) ? internalsOf(limiter.quota(name)) : undefined
+      const quota = isOutage(error.code) ? quotaOf(limiter, name) : undefined
       const cause = (error.code === 'UNREACHABLE' && hiddenErrorOf(quota)) || error
       if (isOutage(cause.code)) unanswered()
       else if (cause.code !== 'ABORTED') breaker?.rejected(name, cause.code)
@@ -82,6 +84,9 @@ export function chargeKey(
     },
   )
 }
+
+const quotaOf = (limiter: Limiter, name: string): QuotaInternals | undefined =>
+  ifAvailable(() => internalsOf(limiter.quota(name)))
 
 const waitMsOf = ({ wait = DEFAULT_WAIT }: AnyOptions): number => parseWaitMs(wait, 'wait')
 
@@ -102,7 +107,7 @@ async function admitOrWait(
   { wait, ...options }: WaitingAdmitOptions,
 ): Promise<Admission> {
   const waitMs = parseWaitMs(wait, 'wait')
-  const first = await (internalsOf(limiter.quota(name))?.admitBeforeWait?.(key, cost, waitMs, options) ??
+  const first = await (quotaOf(limiter, name)?.admitBeforeWait?.(key, cost, waitMs, options) ??
     limiter.admit(name, key, cost, options))
   if (first.admitted || first.retryAfterMs >= waitMs) return first
   const neededMs = first.retryAfterMs + parseWaitMs(options.timeout, 'timeout')

@@ -1,7 +1,7 @@
 /** What the paths for per-key and shared quotas have in common: their inputs, and the handling of a failed take. */
 import type { LeaseholdError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
-import { INTERNALS, type QuotaInternals } from '../quota/internals.js'
+import { BREAKER, INTERNALS, type QuotaInternals } from '../quota/internals.js'
 import { isForbidden, type KnownQuota, responseTo } from '../quota/outage-policy.js'
 import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
 import { warn } from './key-and-cost.js'
@@ -24,6 +24,26 @@ export type DisconnectSignal = () => AbortSignal | undefined
 export type LimiterQuota = ReturnType<Limiter['quota']>
 
 export const internalsOf = (quota: LimiterQuota) => (quota as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+
+/**
+ * Reads something that a keyed request can do without. The limiter may be a wrapper or a mock of a client in which only
+ * `admit` works.
+ */
+export function ifAvailable<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}
+
+export function breakerOf(limiter: Limiter): Breaker | undefined {
+  const found: unknown = ifAvailable(() => Reflect.get(limiter, BREAKER))
+  // A proxy may return a function or a mock for every property.
+  return typeof found === 'object' && typeof (found as Breaker | null)?.isSilent === 'boolean'
+    ? (found as Breaker)
+    : undefined
+}
 
 /** The error behind a timeout, if the client knows that it is not an outage. */
 export const hiddenErrorOf = (quota: QuotaInternals | undefined): LeaseholdError | null | undefined =>

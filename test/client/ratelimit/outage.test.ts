@@ -1,6 +1,7 @@
 /** The middleware in an outage: the shared table, the inherited policy, the breaker and `timeout`. */
+import assert from 'node:assert'
 import { readFileSync } from 'node:fs'
-import { LeaseholdError, type QuotaSpecInput } from '@leasehold/client'
+import { type Client, LeaseholdError, type QuotaSpecInput } from '@leasehold/client'
 import { responseTo } from '@leasehold/client/internals'
 import { type FetchRateLimitOptions, type Limiter, rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { TestTime } from '@leasehold/client/testing'
@@ -206,6 +207,35 @@ t.test('the breaker is open only for middleware that fails open, after its own t
   await get()
   await world.time.until(client.close())
   t.equal((await get()).status, 503)
+})
+
+t.test('a wrapper of the client needs only admit, and shares its breaker if it forwards properties', async (t) => {
+  const wrappers: Record<string, (client: Client) => Limiter> = {
+    'a derived object': (client) => Object.assign(Object.create(client), { admit: client.admit.bind(client) }),
+    'a proxy that replaces admit': (client) =>
+      new Proxy(client, { get: (...args) => (args[1] === 'admit' ? client.admit.bind(client) : Reflect.get(...args)) }),
+    'a proxy that traces every method': (client) =>
+      new Proxy(client, {
+        get(target, name) {
+          const value = Reflect.get(target, name)
+          return typeof value === 'function' ? async (...args: unknown[]) => value.apply(target, args) : value
+        },
+      }),
+    'opaque: a proxy that rejects other names': (client) =>
+      new Proxy(client, { get: (_, name) => (name === 'admit' ? client.admit.bind(client) : assert.fail()) }),
+    'opaque: a mock with every method': (client) =>
+      new Proxy(client, { get: (_, name) => (name === 'admit' ? client.admit.bind(client) : () => {}) }),
+  }
+  for (const [name, wrap] of Object.entries(wrappers)) {
+    const { world, client } = await scripted()
+    const get = (options: FetchRateLimitOptions = {}) =>
+      world.time.until(send(world.time, wrap(client), { key, whenUnavailable: 'allow', ...options }))
+    for (const options of [{}, { wait: '1s' }, { wait: '1s', timeout: '1s' }] as const)
+      t.match(await get(options), { status: 200, decided: true }, name)
+    world.kill()
+    t.match(await get(), { status: 200, tookMs: 250 }, name)
+    t.match(await get(), { status: 200, tookMs: name.startsWith('opaque') ? 250 : 0 }, name)
+  }
 })
 
 t.test('a timeout while other takes get replies does not open it', async (t) => {
