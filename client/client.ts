@@ -54,6 +54,7 @@ import { needingUpgrade } from './rpc/older-member.js'
 import { nullIf, sendRequest } from './rpc/request.js'
 import type { ClientStats } from './stats/types.js'
 import type {
+  ClientOptions,
   CreateClientOptions,
   GetOptions,
   HistoryOptions,
@@ -66,7 +67,7 @@ import type {
   WaitOptions,
   WatchOptions,
 } from './types.js'
-import { checkDestructiveOptions } from './util/destructive-options.js'
+import { checkDestructiveOptions, parseRevokeArguments } from './util/destructive-options.js'
 import type { KnownOptions } from './util/unknown-options.js'
 import { history } from './watch/history.js'
 import { Watch } from './watch/watch.js'
@@ -102,11 +103,7 @@ export class Client extends LeaseClient {
     this.#quotas = new QuotaApi(core)
     core.quotas.api = this.#quotas
     this.#pools = new PoolApi(core)
-  }
-
-  /** Internal. */
-  [BREAKER](): Breaker {
-    return this.#core.breaker
+    Object.defineProperty(this, BREAKER, { value: core.breaker, configurable: true })
   }
 
   /**
@@ -146,8 +143,8 @@ export class Client extends LeaseClient {
    * ```
    */
   revoke(name: string, options?: RevokeOptions): Promise<number | null>
-  async revoke(name: string, options: RevokeOptions = {}, ...extra: unknown[]): Promise<number | null> {
-    checkDestructiveOptions('revoke', options, extra)
+  async revoke(name: string, ...args: unknown[]): Promise<number | null> {
+    const options = parseRevokeArguments(args)
     const callOptions = parseCallOptions(this.#core, 'revoke', options, REVOKE_OPTIONS)
     const { token } = options
     const sent = sendRequest(this.#core, callOptions, {
@@ -574,6 +571,9 @@ function assembleWithStreams(setup: Setup): ClientCore {
  * await client.close()
  * ```
  */
+export function createClient(options?: CreateClientOptions, environment?: Environment): Client
+/** The last signature is the one that `Parameters<typeof createClient>` describes. */
+export function createClient(options: ClientOptions, environment?: Environment): Client
 export function createClient(options: CreateClientOptions = {}, environment: Environment = systemEnvironment): Client {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

@@ -21,6 +21,7 @@ import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
 import type {
   AcquireOptions,
+  ClientOptions,
   CloseOptions,
   CreateClientOptions,
   TryAcquireOptions,
@@ -58,6 +59,11 @@ export class LeaseClient implements AsyncDisposable {
   /** Whether `close({ drain })` has been called. A loop of your own should then start no more work. */
   get draining(): boolean {
     return this.#core.shutdown.hasBegun
+  }
+
+  /** A program may keep its own flag under this name. That replaces the client's, and starts no drain. */
+  set draining(value: boolean) {
+    Object.defineProperty(this, 'draining', { value, writable: true, enumerable: true, configurable: true })
   }
 
   /**
@@ -327,6 +333,9 @@ export class LeaseClient implements AsyncDisposable {
  * await client.close()
  * ```
  */
+export function createLeaseClient(options?: CreateClientOptions, environment?: Environment): LeaseClient
+/** The last signature is the one that `Parameters<typeof createLeaseClient>` describes. */
+export function createLeaseClient(options: ClientOptions, environment?: Environment): LeaseClient
 export function createLeaseClient(
   options: CreateClientOptions = {},
   environment: Environment = systemEnvironment,

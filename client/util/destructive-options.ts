@@ -4,6 +4,7 @@ import { inspect } from 'node:util'
 import { isSet } from 'node:util/types'
 import { findWrongOption, isResourceField } from '@leasehold/protocol'
 import { invalidArgument } from '../errors.js'
+import type { RevokeOptions } from '../types.js'
 
 /** The options that limit what each call destroys. */
 const LIMITING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
@@ -37,6 +38,26 @@ export function checkDestructiveOptions(call: string, options: unknown, extra: r
       throw invalidArgument(`${call} has no option ${option}: did you mean ${wrong.meant}?`)
   }
 }
+
+/**
+ * Returns the options of `revoke(name, options)`, or of `revoke(name, token, options)`, which has the form of `resume()`.
+ * `args` are those after the name. Throws INVALID_ARGUMENT.
+ */
+export function parseRevokeArguments(args: readonly unknown[]): RevokeOptions {
+  const [first, ...rest] = args
+  const hasToken = isDigits(first) && !isCalledBack(first, rest)
+  const [given = {}, ...extra] = hasToken ? rest : args
+  checkDestructiveOptions('revoke', given, extra)
+  const options = given as RevokeOptions
+  if (!hasToken) return options
+  const token = Number(first)
+  if ((options?.token ?? token) !== token)
+    throw invalidArgument(`revoke got two tokens, ${token} and ${inspect(options.token)}; pass only one`)
+  return { ...options, token }
+}
+
+const isDigits = (value: unknown): boolean =>
+  ['number', 'bigint', 'string'].includes(typeof value) && /^\d+$/.test(String(value))
 
 /** Whether the arguments are those that an array, a Set or `process.on('SIGTERM')` passes to a bound method. */
 function isCalledBack(options: unknown, [last]: readonly unknown[]): boolean {

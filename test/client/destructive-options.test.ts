@@ -34,15 +34,33 @@ claim('a plausible wrong argument is rejected with the right one, and nothing is
     [deletePool, /no such condition/, { ifEmpty: true }],
     [deletePool, /all workers/, { worker: 'w' }],
     [revoke, /did you mean token\?/, { holder: 'a' }, { slot: 0 }, { fencingToken: 3 }],
-    [revoke, /such as \{ token: /, 34, 34n, '34'],
-    [revoke, /^token must be/, { token: null }, { token: 0 }],
+    [revoke, /such as \{ token: /, 'alice', '', -1, 1.5, Number.NaN, [34]],
+    [revoke, /^token must be/, { token: null }, { token: 0 }, 0, 2n ** 53n + 1n],
     [free, /whole shard/, { worker: 'w' }],
   ] as const)
     for (const options of wrong) await rejects(call(options), message)
   const whole = [reset, deleteQuota, deletePool, revoke, free]
   for (const call of whole) await rejects(call(undefined, { only: 'day' }), /no argument after its options/)
   for (const call of whole) await rejects(call({ dryRun: true }), /no dry run/)
+  await rejects(revoke(3, { token: 4 }), /two tokens/)
+  await rejects(revoke(3, { dryRun: true }), /no dry run/)
   t.equal(client.stats().requests, requests)
+})
+
+claim('a token in place of the options revokes only its grant', async (t, cluster) => {
+  const client = cluster.client()
+  const revoke = untyped(client, 'revoke', 'l')
+  const run = async () => {
+    const kept = await client.acquire('l', { slots: 2 })
+    for (const spell of [Number, BigInt, String]) {
+      const { token } = await client.acquire('l', { slots: 2, holder: 'other' })
+      t.equal(await revoke(spell(token)), token)
+      t.equal(await revoke(spell(token), { timeout: '5s' }), null, 'a stale token revokes nothing')
+      t.match((await client.get('l'))?.holders, [{ token: kept.token }])
+    }
+    t.same(await Promise.all(['none', 'l'].map(untyped(client, 'revoke'))), [null, kept.token], 'an index is no token')
+  }
+  await cluster.until(run())
 })
 
 t.test('an argument that limits nothing only causes a warning', async (t) => {

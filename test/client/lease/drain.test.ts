@@ -127,6 +127,17 @@ claim('takes that wait for tokens complete, and a loop on `draining` ends after 
   t.equal(steps, 2)
 })
 
+claim('a program may keep its own flag in `draining`, which neither starts nor stops a drain', async (t, cluster) => {
+  const client = cluster.client()
+  const job = (name: string) => cluster.until(client.runOnce(name, { atLeast: '1h' }, async () => name))
+  client.draining = true
+  t.same([client.draining, (await job('first')).ran], [true, true])
+  client.draining = false
+  const closed = client.close({ drain: '1m' })
+  t.same([client.draining, (await job('second')).ran], [false, false])
+  await cluster.until(closed)
+})
+
 claim('a job that was requested before the drain runs, and a later one is left to others', async (t, cluster) => {
   const client = cluster.client()
   cluster.network.latencyMs = () => 50

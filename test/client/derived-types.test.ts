@@ -1,0 +1,15 @@
+/** Wrappers derive their types from the client's functions. The compiler checks this file. */
+import { type Client, createClient, createLeaseClient } from '@leasehold/client'
+import t from '#tap'
+
+type Options = Omit<Parameters<typeof createClient>[0], 'name'>
+interface LeaseOptions extends Pick<Parameters<typeof createLeaseClient>[0], 'endpoints'> {}
+
+t.test('the options of both factories have required endpoints, and may still be omitted', async (t) => {
+  const connect = (options: Options & LeaseOptions) => [options.endpoints.join(), createClient({ ...options })] as const
+  const [url, client] = connect({ endpoints: ['http://leasehold.invalid'] })
+  const factory: () => Client = createClient
+  const clients = [client, factory(), createClient({ name: 'a' }), createLeaseClient(), createLeaseClient(undefined)]
+  await Promise.all(clients.map((one) => one.close()))
+  t.same([url, clients.every(({ closed }) => closed)], ['http://leasehold.invalid', true])
+})
