@@ -35,11 +35,30 @@ t.test('a misplaced or wrong option is rejected with the right one', async (t) =
     ['/v1/quotas/q?keepUsage=false', { keepUsage: true }, /is a query parameter/],
     ['/v1/pools/p', { ifVersion: 3 }, /use the If-Match header/],
     ['/v1/pools/p/shards/t', { worker: 'w' }, /whole shard/],
-    ['/v1/leases/l', { token: 3 }, /is a query parameter/],
+    ['/v1/leases/l?token=4', { token: 3 }, /different tokens/],
+    ['/v1/leases/l', { token: null }, /must be a fencing token/],
+    ['/v1/leases/l', { token: [3] }, /must be a fencing token/],
+    ['/v1/leases/l', { token: '' }, /token/],
+    ['/v1/leases/l', { token: 0 }, /token/],
+    ['/v1/leases/l', { token: 1.5 }, /token/],
+    ['/v1/leases/l', { token: 3, dryRun: true }, /no dry run/],
     ['/v1/leases/l', { holder: 'a' }, /use \?token=/],
   ] as const)
     t.match(await send(url, body), { status: 400, detail }, url)
   t.match(await send('/v1/leases/l', {}, { 'if-match': '"3"' }), { status: 400, detail: /^If-Match/ })
+})
+
+t.test('a token in the body revokes only its grant', async (t) => {
+  const url = '/v1/leases/shared'
+  const acquire = async (holder: string): Promise<number> =>
+    (await cluster.until(app.inject({ method: 'PUT', url, payload: { holder, slots: 2 } }))).json().token
+  const kept = await acquire('kept')
+  for (const spell of [Number, String]) {
+    const token = await acquire('other')
+    t.match(await send(url, { token: spell(token), holder: 'other' }), { revoked: true, token })
+    t.match(await send(url, { token: spell(token) }), { code: 'LEASE_NOT_FOUND' }, 'a stale token revokes nothing')
+    t.match((await cluster.until(app.inject(url))).json(), { holders: [{ token: kept }] })
+  }
 })
 
 t.test('a body that adds nothing to the request is ignored', async (t) => {

@@ -1,6 +1,7 @@
 /**
  * Rejects what a DELETE or a reset would ignore, and so destroy more than was meant: a condition that the route lacks, and
  * options in the body, which these routes do not read. Other fields stay ignored, because released programs may send them.
+ * The exception is the `token` of a revoke, which may be in the body, as it is for a release.
  */
 import { findWrongOption, invalidArgument, isResourceField } from '@leasehold/protocol'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
@@ -42,7 +43,8 @@ const namesOf = (schema: unknown): string[] => Object.keys(Object(schema).proper
 function checkBody(request: FastifyRequest, call: string, parameters: readonly string[]): void {
   const { body, headers } = request
   if (typeof body !== 'object' || body === null || ArrayBuffer.isView(body)) return
-  const query = request.query as Readonly<Record<string, unknown>>
+  const query = request.query as Record<string, unknown>
+  if (call === 'revoke' && 'token' in body && !isResourceField('token', body)) moveToken(body.token, query)
   for (const [field, value] of Object.entries(body)) {
     if (isResourceField(field, body)) continue
     if (parameters.includes(field)) {
@@ -57,4 +59,12 @@ function checkBody(request: FastifyRequest, call: string, parameters: readonly s
       if (headers['if-match'] === undefined) throw rejection('use the If-Match header')
     } else if (query[wrong.meant] === undefined) throw rejection(`use ?${wrong.meant}= in the URL`)
   }
+}
+
+/** The route then validates it as the query parameter. */
+function moveToken(token: unknown, query: Record<string, unknown>): void {
+  if (typeof token !== 'number' && typeof token !== 'string')
+    throw invalidArgument('token must be a fencing token; to revoke every grant, omit it')
+  query.token ??= String(token)
+  if (query.token !== String(token)) throw invalidArgument('the URL and the body have different tokens; send only one')
 }
