@@ -9,6 +9,13 @@ export {
   memoryFenceStore,
 } from './fence.js'
 export { type LevelFenceStore, type LevelLike, levelFenceStore } from './level.js'
-export { type SqlFence, type SqlFenceOptions, type SqlStatement, type SqlValue, sqlFence } from './sql.js'
+export {
+  type PredicateOptions,
+  type SqlFence,
+  type SqlFenceOptions,
+  type SqlStatement,
+  type SqlValue,
+  sqlFence,
+} from './sql.js'
 export type { SqlDialect } from './sql-condition.js'
 export type { AnyToken, IntegerLike, SlotToken, TokenLike } from './token.js'

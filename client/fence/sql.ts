@@ -46,6 +46,15 @@ export interface SqlFenceOptions {
   readonly parameters?: '?' | '$' | undefined
 }
 
+/** Options of {@link SqlFence.predicate}. */
+export interface PredicateOptions {
+  /**
+   * The name or alias of the table in the statement, without a schema. It qualifies the columns, as PostgreSQL needs in
+   * `ON CONFLICT`, and any database in a join of tables that have the same columns.
+   */
+  readonly table?: string | undefined
+}
+
 type Row = Readonly<Record<string, SqlValue>>
 /** Adds a value to a statement, and returns its placeholder. */
 type Bind = (value: SqlValue) => string
@@ -72,11 +81,11 @@ export interface SqlFence {
   remove(key: Row, token: AnyToken): SqlStatement
   /**
    * Builds only the WHERE condition, for a custom statement. That statement must also set the token column.
-   * Column names are unqualified, so the table may have an alias. On PostgreSQL, the placeholder has the type of the
-   * token column, and the statement may use it again.
+   * Without the option `table`, column names are unqualified. On PostgreSQL, the placeholder has the type of the token
+   * column, and the statement may use it again.
    * @param first - Number of the condition's placeholder in the `'$'` style. Defaults to 1.
    */
-  predicate(token: AnyToken, first?: number): SqlStatement
+  predicate(token: AnyToken, first?: number, options?: PredicateOptions): SqlStatement
 }
 
 const OPTIONS: KnownOptions<SqlFenceOptions> = {
@@ -168,11 +177,13 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     const matches = equalities(checkedKey(key), bind, qualified)
     return `WHERE ${[...matches, ...writable(checkedToken(token), bind, qualified)].join(' AND ')}`
   }
-  /** It cannot qualify names, so those in double quotes are checked. Without quotes, the default name works on MySQL too. */
-  const predicate = (token: number, bind: Bind): string => {
+  /** Unqualified names in double quotes are checked. Without quotes, the default name works on MySQL too. */
+  const predicate = (token: number, bind: Bind, table: string | undefined): string => {
     const checks: string[] = []
-    const bindTyped: Bind = (value) => typedLike(target, column, bind(value))
+    const prefix = table === undefined ? '' : `${quoted(table)}.`
+    const bindTyped: Bind = (value) => typedLike(target, prefix + column, bind(value))
     const conditions = writable(token, bindTyped, (name) => {
+      if (table !== undefined) return prefix + quoted(name)
       if (name === DEFAULT_TOKEN_COLUMN && !assumesPostgres(target)) return name
       if (standard) checks.push(isColumn(name))
       return quoted(name)
@@ -198,7 +209,8 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
   }
 
   return {
-    predicate: (token, first) => statement((bind) => predicate(checkedToken(token), bind), first),
+    predicate: (token, first, options) =>
+      statement((bind) => predicate(checkedToken(token), bind, options?.table), first),
     update: (key, set, token) =>
       statement((bind) => {
         const changes = [...equalities(checkedSet(set), bind), `${column} = ${stored(checkedToken(token), bind)}`]

@@ -130,6 +130,28 @@ export async function checkMistakes(t: Test, database: Database): Promise<void> 
       }
   })
 
+  await t.test('a qualified predicate works in a join of tables with the same columns', async (t) => {
+    for (const tokenColumn of ['fencing_token', 'fencingToken', 'order'])
+      for (const options of supported) {
+        await ledger.create(tokenColumn)
+        await ledger.attempt({ ...options, tokenColumn }, 'update', 1, 10)
+        const { predicate } = ledger.fence({ ...options, tokenColumn, removedColumn: 'removed' })
+        const column = kind === 'mysql' ? `\`${tokenColumn}\`` : `"${tokenColumn}"`
+        const other = `(SELECT 0 AS ${column}, FALSE AS removed) AS o`
+        const update =
+          kind === 'mysql'
+            ? `UPDATE ledger AS l JOIN ${other} SET state = 'joined'`
+            : `UPDATE ledger AS l SET state = 'joined' FROM ${other}`
+        const counts: number[] = []
+        for (const token of [9, 10]) {
+          const { text, values } = predicate(token, 1, { table: 'l' })
+          counts.push(await connection.run(`${update} WHERE l.id = 1 AND ${text}`, values))
+        }
+        t.same(counts, [0, 1], tokenColumn)
+        t.throws(() => predicate(10, 1, { table: 'l; --' }), { code: 'INVALID_ARGUMENT' })
+      }
+  })
+
   await t.test('a table may be named with its schema', async (t) => {
     await ledger.create()
     const schema = { postgres: 'public', mysql: 'fence', sqlite: 'main' }[kind]

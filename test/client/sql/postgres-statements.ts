@@ -14,9 +14,8 @@ const TYPES = {
 }
 
 /** Each writes the token to one row, unless it is fenced. */
-function statements(column: string, predicate: string): Record<string, string> {
+function statements(column: string, predicate: string, qualified: string): Record<string, string> {
   const onConflict = `ON CONFLICT (id) DO UPDATE SET ${column} = excluded.${column}`
-  const qualified = predicate.replaceAll(column, `tasks.${column}`)
   return {
     update: `UPDATE tasks SET ${column} = $1 WHERE ${predicate}`,
     'update with a schema and an alias': `UPDATE public.tasks AS t SET ${column} = $1 WHERE ${predicate}`,
@@ -26,6 +25,7 @@ function statements(column: string, predicate: string): Record<string, string> {
     'insert after a lock': `WITH t AS (SELECT FROM tasks WHERE ${predicate} FOR UPDATE) INSERT INTO tasks SELECT 2, $1 FROM t`,
     'upsert of a selection': `INSERT INTO tasks SELECT id, $1 FROM tasks WHERE ${predicate} ${onConflict}`,
     'upsert with a qualified column': `INSERT INTO tasks VALUES (1, $1) ${onConflict} WHERE ${qualified}`,
+    'join with a qualified column': `UPDATE tasks SET ${column} = $1 FROM (SELECT 0 AS ${column}) AS other WHERE ${qualified}`,
   }
 }
 
@@ -45,8 +45,9 @@ export async function checkCustomStatements(t: Test, database: Database): Promis
       const column = `"${tokenColumn}"`
       await connection.run(`CREATE TABLE tasks (id INTEGER PRIMARY KEY, ${column} ${type}, note TEXT)`)
       for (const options of [{ dialect: 'postgres' }, { parameters: '$' }] as const) {
-        const predicate = sqlFence({ ...options, table: 'tasks', key: ['id'], tokenColumn }).predicate(1).text
-        for (const [name, text] of Object.entries(statements(column, predicate)))
+        const { predicate } = sqlFence({ ...options, table: 'tasks', key: ['id'], tokenColumn })
+        const qualified = predicate(1, 1, { table: 'tasks' }).text
+        for (const [name, text] of Object.entries(statements(column, predicate(1).text, qualified)))
           for (const token of [10, largest])
             t.same(
               {
