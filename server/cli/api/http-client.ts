@@ -13,6 +13,7 @@ import { lookup } from 'node:dns/promises'
 import { Agent as HttpAgent, type IncomingMessage, request as requestHttp } from 'node:http'
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https'
 import { isIP, type LookupFunction } from 'node:net'
+import { ERRORS } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration } from '../io/output.js'
 import { version } from '../version.js'
@@ -66,6 +67,16 @@ export function isInDoubt(failure: CliError): boolean {
   if (failure.exitCode !== EXIT.unavailable) return false
   if (failure.body !== undefined) return failure.body.executed !== false
   return failure.cause === undefined || failure.message.endsWith(IN_DOUBT)
+}
+
+/**
+ * Whether the failure may be that of a proxy which does not list the route. Such a proxy responds itself, with any status,
+ * or closes the connection.
+ */
+export function mayBeBlockedByProxy(failure: CliError): boolean {
+  const code = errorCode(failure)
+  if (failure.body !== undefined) return !Object.hasOwn(ERRORS, String(code))
+  return failure.cause === undefined || code === GATEWAY || code === 'ECONNRESET'
 }
 
 export interface HttpClientOptions {
@@ -258,12 +269,12 @@ export class HttpClient {
       },
       giveUp: (open) => {
         const uncertain = open.some(mayExecute) || worst?.rank === 2
-        const failed = (text: string) =>
-          new CliError(EXIT.unavailable, text + (uncertain ? IN_DOUBT : ''), undefined, { cause: new Error(text) })
+        const failed = (text: string, cause: unknown = new Error(text)) =>
+          new CliError(EXIT.unavailable, text + (uncertain ? IN_DOUBT : ''), undefined, { cause })
         if (signal.aborted) return failed('interrupted')
         if (worst !== null && (open.length === 0 || (!uncertain && worst.rank > 0))) return worst.failure
         const silent = [...new Set(open.map(({ target }) => target.url))].join(', ')
-        return failed(`no answer from ${silent} within ${formatDuration(timeoutMs + waitMs)}`)
+        return failed(`no answer from ${silent} within ${formatDuration(timeoutMs + waitMs)}`, worst?.failure.cause)
       },
     })
   }

@@ -177,13 +177,18 @@ t.test('it checks the room in the cluster, and counts its own removals', async (
   t.strictSame([state.keyPlan('api', 'c'), state.keyAnchor('api', 'c'), state.keyPlan('api', 'b')], ['pro', 3, '007'])
 })
 
-/** A proxy in front of a member. `intercept` returns true if it has handled a write itself. */
-async function proxy(t: Test, url: string, intercept: (request: IncomingMessage, response: ServerResponse) => boolean) {
+/** A proxy in front of a member. `intercept` gets writes, and returns true if it has handled one itself. */
+async function proxy(
+  t: Test,
+  url: string,
+  intercept: (request: IncomingMessage, response: ServerResponse) => boolean,
+  interceptsReads = false,
+) {
   const seen = { connections: 0, idempotencyKeys: 0 }
   const server = createServer((incoming, response) => {
     const { method, headers } = incoming
     if ('idempotency-key' in headers) seen.idempotencyKeys++
-    if (method !== 'GET' && intercept(incoming, response)) return
+    if ((interceptsReads || method !== 'GET') && intercept(incoming, response)) return
     const forwarded = request(url + incoming.url, { method, headers, agent: false }, (reply) =>
       reply.pipe(response.writeHead(reply.statusCode!, reply.headers)),
     )
@@ -277,6 +282,51 @@ t.test('an older member gets a request for each change, on few connections', asy
   await load('key,plan,anchor\nk0,(none),4', '--url', older.url)
   t.strictSame([...new Set(writes)], ['DELETE /v1/quotas/api/keys/k0', 'PUT /v1/quotas/api/keys/k0/anchor'])
 })
+
+/** What proxies do with a route that they do not list. */
+const REFUSALS: Record<string, (response: ServerResponse) => unknown> = {
+  403: (out) => out.writeHead(403).end('Forbidden'),
+  '404 with a code of its own': (out) => out.writeHead(404).end('{"code":5,"message":"no route"}'),
+  'a redirect': (out) => out.writeHead(302, { location: '/login' }).end(),
+  'a default page': (out) => out.end('<html></html>'),
+  '503 for lack of a backend': (out) => out.writeHead(503).end(),
+  'a closed connection': (out) => out.destroy(),
+}
+
+t.test('it needs no bulk route behind a proxy, and `pool set` needs no read', async (t) => {
+  const { load, run, env, state } = await cluster(t)
+  for (const [at, [name, refuse]] of Object.entries(REFUSALS).entries()) {
+    const isUnlisted = ({ method, url }: IncomingMessage) =>
+      method === 'POST' || (method === 'GET' && url!.startsWith('/v1/pools/'))
+    const { url } = await proxy(
+      t,
+      env.LEASEHOLD_URL!,
+      (request, out) => isUnlisted(request) && Boolean(refuse(out)),
+      true,
+    )
+    const flags = ['--url', url, '--timeout', '3s']
+    const [imported, set] = await Promise.all([
+      load(`key,plan\nk${at},pro`, ...flags),
+      run(`pool set p${at}`, ...flags),
+    ])
+    t.match([imported, set, state.keyPlan('api', `k${at}`)], [{ code: 0 }, { code: 0 }, 'pro'], name)
+  }
+})
+
+t.test(
+  "a batch that exceeds a proxy's limit is sent as single changes, and the route is not tried again",
+  async (t) => {
+    const { load, env } = await cluster(t)
+    let refused = 0
+    const small = await proxy(t, env.LEASEHOLD_URL!, ({ headers }, out) => {
+      if (Number(headers['content-length']) < 1_000) return false
+      refused++
+      return Boolean(out.writeHead(413).end())
+    })
+    const rows = customers(100, (at) => `k${at},pro,${at === 0 ? 3 : ''}`)
+    t.match([await load(rows, '--url', small.url), refused], [{ code: 0, out: /^set 100 plans and 1 anchor/ }, 1])
+  },
+)
 
 t.test('a million rows are checked within a 256 MiB heap', async (t) => {
   const { env, file } = await cluster(t)

@@ -7,7 +7,7 @@ import {
   type SettingChange,
 } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
-import { type HttpClient, idempotent } from '../../api/http-client.js'
+import { type HttpClient, idempotent, mayBeBlockedByProxy } from '../../api/http-client.js'
 import { explainWithFlags, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
@@ -87,11 +87,11 @@ function flagOf({ setting, to }: SettingChange, target: PoolSpec): FlagValue {
   return [flag, String(flagValuesOf(target).get(flag))]
 }
 
-/** Null if a member rejects the read, which serves only a warning and so must not prevent a change. */
+/** Null if a member or a proxy rejects the read, which serves only a warning and so must not prevent a change. */
 function readPool(http: HttpClient, name: string): Promise<Body<'Pool'> | null> {
-  return http.request<Body<'Pool'>>({ method: 'GET', path: poolPath(name), expect: [403] }).then(
-    ({ status, body }) => (status === 403 ? null : body),
-    (error: CliError) => (error.body === undefined ? Promise.reject(error) : null),
+  return http.request<Body<'Pool'> | null>({ method: 'GET', path: poolPath(name) }).then(
+    ({ body }) => body,
+    (error: CliError) => (error.body !== undefined || mayBeBlockedByProxy(error) ? null : Promise.reject(error)),
   )
 }
 

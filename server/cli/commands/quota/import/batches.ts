@@ -1,18 +1,19 @@
 /**
- * Sends one batch of `quota import`: in one request, or to an older member in one request for each change.
+ * Sends one batch of `quota import`: in one request, or in one for each change if the member is too old for that route or a
+ * proxy does not list it.
  *
  * Each change sets one value, and no two set the same one, so repeating or reordering them is harmless. They carry no
  * Idempotency-Key, because a large file would use up the principal's idempotency records.
  */
 import { LIMITS } from '@leasehold/protocol'
 import type { Body } from '../../../api/bodies.js'
-import type { ApiRequest, HttpClient } from '../../../api/http-client.js'
-import { problemError } from '../../../api/problem.js'
+import { type ApiRequest, type HttpClient, mayBeBlockedByProxy } from '../../../api/http-client.js'
+import { problemError, responseError } from '../../../api/problem.js'
 import { CliError } from '../../../framework/command.js'
 import { keyPath, quotaPath } from '../format.js'
 import type { Change } from './plan.js'
 
-/** Concurrent requests to an older member. */
+/** Concurrent requests without the bulk route. */
 export const REQUESTS_MAX = 32
 
 export interface Failure {
@@ -29,7 +30,7 @@ interface BatchResult {
 export class BatchSender {
   readonly #http: HttpClient
   readonly #name: string
-  #hasBulkRoute = true
+  #bulkRoute: 'unknown' | 'works' | 'missing' = 'unknown'
 
   constructor(http: HttpClient, name: string) {
     this.#http = http
@@ -38,24 +39,37 @@ export class BatchSender {
 
   /** Sends as many of the first changes as fit in a batch. */
   async send(changes: readonly Change[]): Promise<BatchResult> {
-    if (this.#hasBulkRoute) {
+    if (this.#bulkRoute !== 'missing') {
       const batch = fitInBody(changes)
-      const failures = await this.#sendBulk(batch)
-      const code = failures[0]?.error.body?.code
-      if (code !== 'METHOD_NOT_ALLOWED' && code !== 'ROUTE_NOT_FOUND') return { sent: batch.length, failures }
-      this.#hasBulkRoute = false
+      try {
+        const failures = await this.#sendBulk(batch)
+        this.#bulkRoute = 'works'
+        return { sent: batch.length, failures }
+      } catch (error) {
+        if (!(error instanceof CliError && this.#mayLackBulkRoute(error)))
+          return { sent: batch.length, failures: failAll(batch, error) }
+      }
     }
     const results = await Promise.all(changes.slice(0, REQUESTS_MAX).map((change) => this.#sendOne(change)))
+    // If these fail too, the cause may be an outage.
+    if (results.some((failures) => failures.length === 0)) this.#bulkRoute = 'missing'
     return { sent: results.length, failures: results.flat() }
   }
 
-  #sendBulk(batch: readonly Change[]): Promise<Failure[]> {
-    const [path, body] = [quotaPath(this.#name, '/assignments'), { changes: batch.map(changeBody) }]
-    return this.#http.request<Body<'AssignmentsChanged'>>({ method: 'POST', path, body, repeatable: true }).then(
-      ({ body }) =>
-        body.failures.map(({ index, problem }) => ({ change: batch[index]!, error: problemError(problem) })),
-      (error) => failAll(batch, error),
-    )
+  #mayLackBulkRoute(error: CliError): boolean {
+    const code = error.body?.code
+    if (code === 'METHOD_NOT_ALLOWED' || code === 'ROUTE_NOT_FOUND') return true
+    // A route that has worked can still exceed a proxy's limit on bodies, but a failed connection is then an outage.
+    return mayBeBlockedByProxy(error) && (this.#bulkRoute === 'unknown' || error.cause === undefined)
+  }
+
+  async #sendBulk(batch: readonly Change[]): Promise<Failure[]> {
+    const path = quotaPath(this.#name, '/assignments')
+    const request = { method: 'POST', path, body: { changes: batch.map(changeBody) }, repeatable: true } as const
+    const { status, body } = await this.#http.request<Body<'AssignmentsChanged'> | null>(request)
+    // A proxy may serve a default page.
+    if (!Array.isArray(body?.failures)) throw responseError(status, null, path)
+    return body.failures.map(({ index, problem }) => ({ change: batch[index]!, error: problemError(problem) }))
   }
 
   #sendOne(change: Change): Promise<Failure[]> {
