@@ -8,19 +8,19 @@ export type Env = Readonly<Record<string, string | undefined>>
 
 const PREFIX = 'LEASEHOLD_'
 
-/** Variables that are known even if no flag reads them: those that `leasehold run` sets, and the credential. */
-const ALWAYS_KNOWN = [
+/** Variables that are read even if no flag of the command does. */
+const ALWAYS_READ = [
   'LEASEHOLD_URL',
   'LEASEHOLD_TOKEN',
-  'LEASEHOLD_SLOT',
-  'LEASEHOLD_SLOTS',
   'LEASEHOLD_NAME',
   'LEASEHOLD_HOLDER',
   'LEASEHOLD_CLIENT',
   'LEASEHOLD_RUN',
-  'LEASEHOLD_ATTEMPT',
   'LEASEHOLD_CREDENTIAL',
 ]
+
+/** `leasehold run` sets these for its command, and nothing reads them. So a similar name is not a misspelled setting. */
+const NEVER_READ = ['LEASEHOLD_SLOT', 'LEASEHOLD_SLOTS', 'LEASEHOLD_ATTEMPT']
 
 /**
  * Kubernetes gives every container NAME_SERVICE_HOST, NAME_SERVICE_PORT and Docker link variables (NAME_PORT...) for
@@ -42,10 +42,10 @@ export interface UnknownVariable {
 
 /** Returns the LEASEHOLD_ variables that nothing reads. */
 export function unknownVariables(env: Env, ours: Iterable<string>): readonly UnknownVariable[] {
-  const known = new Set([...ours, ...ALWAYS_KNOWN])
+  const known = new Set([...ours, ...ALWAYS_READ])
   const names = Object.keys(env).filter((name) => name.startsWith(PREFIX) && !known.has(name))
   const bare = (name: string) => name.slice(PREFIX.length)
   return names
-    .filter((name) => !isServiceLink(name, env[name] ?? ''))
+    .filter((name) => !NEVER_READ.includes(name) && !isServiceLink(name, env[name] ?? ''))
     .map((name) => ({ name, suggestions: nearest(bare(name), [...known].map(bare)).map((near) => PREFIX + near) }))
 }

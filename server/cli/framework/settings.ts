@@ -8,8 +8,9 @@ import { readTextFile } from '../io/text-file.js'
 import { type Command, type Flag, type Flags, placeholder, type Setting, UsageError } from './command.js'
 import { type Env, unknownVariables } from './environment.js'
 import { FOREIGN_FLAGS } from './foreign-aliases.js'
+import { checkStrayText } from './stray-text.js'
 import { didYouMean, nearest } from './suggest.js'
-import { checkFormat, unitWarning } from './value-parsers.js'
+import { checkFormat, type FormatName, unitWarning } from './value-parsers.js'
 
 type Values = Record<string, unknown>
 
@@ -59,22 +60,43 @@ export function resolveSettings(
     const value = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
     settings[key] = (value as Setting) ?? emptyValue(flag)
   }
-  const conflicts = command.validate?.(settings) ?? []
+  const inEffect = valuesInEffect(command, sources, line.operands)
+  const conflicts = [
+    ...describeEach(inEffect, (format, text) => (format === 'path' ? checkStrayText(text) : null)),
+    ...(command.validate?.(settings) ?? []),
+  ]
   if (conflicts.length > 0) throw new UsageError(conflicts)
-  warnings.push(...unitWarnings(command, sources, line.operands))
+  warnings.push(...describeEach(inEffect, unitWarning).map((text) => `warning: ${text}`))
   const given = new Set(sources.flatMap(({ values }) => Object.keys(values)))
   return { settings, given, operands: line.operands, rest: line.rest, warnings }
 }
 
-/** Warns about each duration in effect that has no unit. Later sources override earlier ones. */
-function unitWarnings(command: Command, sources: readonly Source[], operands: readonly string[]): string[] {
+interface LabeledValue {
+  readonly label: string
+  readonly format: FormatName | undefined
+  readonly text: string
+}
+
+/** The operands, and the flags that were given. Later sources override earlier ones. */
+function valuesInEffect(command: Command, sources: readonly Source[], operands: readonly string[]): LabeledValue[] {
   const fromFlags = Object.entries(command.flags).flatMap(([key, { format }]) => {
     const source = sources.findLast(({ values }) => values[key] !== undefined)
     if (source === undefined) return []
-    return [source.values[key]].flat().map((value) => [source.label(key), unitWarning(format, String(value))])
+    return [source.values[key]].flat().map((value) => ({ label: source.label(key), format, text: String(value) }))
   })
-  const fromOperands = command.operands.map(({ name, format }, at) => [name, unitWarning(format, operands[at]!)])
-  return [...fromOperands, ...fromFlags].flatMap(([label, text]) => (text === null ? [] : `warning: ${label} ${text}`))
+  const fromOperands = command.operands.map(({ name, format }, at) => ({ label: name, format, text: operands[at]! }))
+  return [...fromOperands, ...fromFlags]
+}
+
+/** One message for each value that `describe` finds fault with. */
+function describeEach(
+  values: readonly LabeledValue[],
+  describe: (format: FormatName | undefined, text: string) => string | null,
+): string[] {
+  return values.flatMap(({ label, format, text }) => {
+    const message = describe(format, text)
+    return message === null ? [] : `${label} ${message}`
+  })
 }
 
 function emptyValue(flag: Flag): Setting {

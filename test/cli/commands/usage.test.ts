@@ -250,3 +250,12 @@ t.test('flags may precede the command', async (t) => {
     ],
   )
 })
+
+t.test('a variable that resembles one which is only set for a command is not a misspelled setting', async (t) => {
+  for (const name of ['LEASEHOLD_ATTEMPTS', 'LEASEHOLD_ATTEMPT_MAX', 'LEASEHOLD_SLOT_NAME'])
+    t.same(resolveSettings(sample, [], { [name]: '3' }).warnings, [`${name}: unknown environment variable; ignored`])
+  t.same(
+    resolveSettings(sample, [], { LEASEHOLD_ATTEMPT: '1', LEASEHOLD_SLOT: '0', LEASEHOLD_SLOTS: '1' }).warnings,
+    [],
+  )
+})

@@ -1,0 +1,37 @@
+/**
+ * Finds text that an editor or an environment file has left in a path. Such a path is valid, so `serve` would create it,
+ * and start an empty cluster that grants every lease again.
+ */
+import { existsSync } from 'node:fs'
+import { dirname } from 'node:path'
+
+const STRAY_TEXT: readonly (readonly [pattern: RegExp, description: string])[] = [
+  [/\r/, 'a carriage return, as from Windows line endings'],
+  [/[\p{Cc}\uFEFF\u200B\u2060]/u, 'an invisible character'],
+  [/\s(#(?!\d)|;)/, 'a comment'],
+  [/^["'`‘’“”„]|["`“”]|['‘’]$/, 'quotes'],
+  [/^\s|\s$/, 'a space at its start or end'],
+  [/LEASEHOLD_\w+=/, 'another variable, as from a missing line break'],
+  [/^=|[;,\\]$/, 'punctuation at its start or end'],
+  [/^~(\/|$)|(^|\/)\$[A-Za-z_]|\$[{(]/, 'a variable or ~ that was not expanded'],
+]
+
+/** Returns null if the path is plausible or exists, and otherwise a message that is meant to follow the flag's name. */
+export function checkStrayText(path: string): string | null {
+  const missing = missingPart(path)
+  const description = STRAY_TEXT.find(([pattern]) => pattern.test(missing))?.[1]
+  if (description === undefined) return null
+  return `contains ${description}, and no such path exists: ${quote(path)}. Correct the value; a directory that you create first may have any name`
+}
+
+/** What follows the longest part of the path that exists. */
+function missingPart(path: string): string {
+  let existing = path
+  while (!existsSync(existing) && dirname(existing) !== existing) existing = dirname(existing)
+  // The working directory is not a part of the text.
+  return existing === '.' && !/^\.(\/|$)/.test(path) ? path : path.slice(existing.length)
+}
+
+/** Also escapes the invisible characters that JSON leaves as they are. */
+const quote = (path: string): string =>
+  JSON.stringify(path).replace(/[\p{C}\u00A0]/gu, (one) => `\\u${one.codePointAt(0)!.toString(16).padStart(4, '0')}`)
