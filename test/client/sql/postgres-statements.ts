@@ -25,7 +25,7 @@ function statements(column: string, predicate: string, qualified: string): Recor
     'insert after a lock': `WITH t AS (SELECT FROM tasks WHERE ${predicate} FOR UPDATE) INSERT INTO tasks SELECT 2, $1 FROM t`,
     'upsert of a selection': `INSERT INTO tasks SELECT id, $1 FROM tasks WHERE ${predicate} ${onConflict}`,
     'upsert with a qualified column': `INSERT INTO tasks VALUES (1, $1) ${onConflict} WHERE ${qualified}`,
-    'join with a qualified column': `UPDATE tasks SET ${column} = $1 FROM (SELECT 0 AS ${column}) AS other WHERE ${qualified}`,
+    'join with a qualified column': `INSERT INTO tasks SELECT 2, $1 FROM tasks, (SELECT 0 AS ${column}) AS other WHERE ${qualified}`,
   }
 }
 
