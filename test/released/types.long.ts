@@ -12,6 +12,8 @@ const RULES: Rules = {
   internal: [
     // Only the library can supply their arguments.
     ...['Client.constructor', 'LeaseClient.constructor', 'Quota.[INTERNALS]', 'TestNetwork.forget'],
+    // Its symbol is not exported.
+    'Client.[BREAKER]',
     // Their types are the server's, which are not public.
     ...['Acceptor.accept', 'TestCluster.disk', 'TestMember.accept', 'TestMember.replica', 'TestMember.start'],
     ...['FaultInjection.log', 'FaultInjection.replica', 'Tampering.log', 'Tampering.replica'],
