@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any, Literal
 from urllib.parse import urlencode
 
+from ._config.plain import plain
 from ._runtime.core import run
 from ._transport.call import Call
 from ._transport.transport import Transport
@@ -18,6 +19,7 @@ class Listing:
     """Iterates over the rows of the HTTP API: with `for` under the blocking runtime, and otherwise `async for`."""
 
     def __init__(self, transport: Transport, collection: Literal["leases", "quotas"], prefix: str) -> None:
+        prefix = plain(prefix)
         if not isinstance(prefix, str) or len(prefix) > 255:
             raise InvalidArgumentError(f"prefix must be a string of at most 255 characters; got {prefix!r:.80}")
         self._transport, self._collection, self._prefix = transport, collection, prefix

@@ -10,8 +10,10 @@ from functools import partial
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
+from ._assignable import assignable
 from ._config.checks import Duration, check_name, check_seconds
 from ._config.environment import resolve
+from ._config.plain import plain
 from ._config.secrets import FilePath, Secrets, Settings
 from ._leases.drain import close
 from ._leases.lead import Leader, LeadErrorCallback
@@ -82,6 +84,7 @@ class _ClientBase:
                 partitions raise, besides their class and code. Everyone who may read the lease sees them.
             sessions: Whether a busy client upgrades connections to WebSockets, on which takes and locks are faster.
         """
+        name, credential, server_name, drift = plain(name), plain(credential), plain(server_name), plain(drift)
         settings = Settings(name, credential, credential_file, ca, cert, key, server_name)
         members = resolve(endpoints, settings)
         if not DRIFT_MIN <= drift < 0.5:
@@ -110,9 +113,12 @@ class _ClientBase:
         )
         self._urls = [member.url for member in members]
 
-    @property
+    @assignable
     def draining(self) -> bool:
-        """Whether `close(drain=...)` has been called. A loop of your own should then start no more work."""
+        """Whether `close(drain=...)` has been called. A loop of your own should then start no more work.
+
+        An assignment replaces this value, and does not affect the client.
+        """
         return self._transport.activity.draining
 
     def __repr__(self) -> str:

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, NoReturn, TypedDict
 
 from ._config.checks import Duration, check_name, check_seconds, log, path_of
+from ._config.plain import plain
 from ._leases.outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
 from ._leases.term import LossCallback, Start, Term, current_term
 from ._leases.watch import Backup, Watch, Work, check_renew_for
@@ -69,6 +70,11 @@ class Request:
     meta: str | None = None
     renew_for: Duration | None = None
 
+    def __post_init__(self) -> None:
+        self.given_name = self.name
+        """For `Lease.name`, which is the caller's own object."""
+        self.name, self.slots, self.priority = plain(self.name), plain(self.slots), plain(self.priority)
+
 
 class JobHeldError(LeaseHeldError):
     """The lease is held by a job's run, or kept after one. `job` is that field of the response."""
@@ -81,8 +87,9 @@ class JobHeldError(LeaseHeldError):
 class Grant:
     """The state and logic of one lease, shared by `Lease` and `AsyncLease`."""
 
-    def __init__(self, transport: Transport, name: str, path: str, slots: int, reply: Reply) -> None:
-        self.transport, self.name, self._path, self.slots = transport, name, path, slots
+    def __init__(self, transport: Transport, request: Request, path: str, reply: Reply) -> None:
+        self.transport, self._path = transport, path
+        self.name, self.given_name, self.slots = request.name, request.given_name, request.slots
         self.token: int = reply.body["token"]
         self.slot: int = reply.body.get("slot", 0)
         self.ttl: float = reply.body["ttlMs"] / 1000
@@ -512,7 +519,7 @@ async def _acquire_once(
         raise LeaseLostError(name, reply.body.get("token", 0), reply.body.get("reason", "unknown"))
     if reply.code is not None:
         raise reply.error()
-    grant = Grant(transport, name, call.path, request.slots, reply)
+    grant = Grant(transport, request, call.path, reply)
     if recording is not None and (needs_record or call.optional_fields is not None):
         grant.outcomes = OutcomeLog(recording)
     # An offer needs a claim. So does a grant whose reply took so long that no validity is left.
@@ -608,7 +615,7 @@ class Renewal:
 class _LeaseBase:
     def __init__(self, grant: Grant) -> None:
         self._grant = grant
-        self.name: str = grant.name
+        self.name: str = grant.given_name
         self.token: int = grant.token
         """The fencing token. Send it with every write to the protected resource."""
         self.slot: int = grant.slot
@@ -639,7 +646,7 @@ class _LeaseBase:
         return Renewal(self._grant, duration)
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.name} token={self.token} remaining={self.remaining:.3f}>"
+        return f"<{type(self).__name__} {self._grant.name} token={self.token} remaining={self.remaining:.3f}>"
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a lease cannot be copied or sent to another process; pass its token instead")

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any, Literal
 
+from ._assignable import assignable
+
 Period = Literal["minute", "hour", "day", "week", "month"]
 """The length of an allowance's calendar window."""
 
@@ -65,7 +67,7 @@ class PlanUsage:
     cleared: int
     cleared_reserved: int
 
-    @property
+    @assignable
     def billable(self) -> int:
         """The tokens to bill: `used` and `cleared`, without the estimates that have not been settled."""
         return _billable(self)
@@ -93,7 +95,7 @@ class Usage:
     plans: tuple[PlanUsage, ...] = ()
     """The amounts for each plan that takes were made under, most recent last. They add up to those of the window."""
 
-    @property
+    @assignable
     def billable(self) -> int:
         """The tokens to bill: `used` and `cleared`, without the estimates that have not been settled."""
         return _billable(self)

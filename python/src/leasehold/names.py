@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 
+from ._config.plain import plain
 from .errors import InvalidArgumentError
 
 
@@ -14,7 +15,7 @@ def lease_name(text: str) -> str:
     The name is one segment of at most 128 characters, which leaves 127 for a prefix. Different strings get different
     names; nothing is normalized.
     """
-    if not isinstance(text, str):
+    if not isinstance(text := plain(text), str):
         raise InvalidArgumentError(f"the argument of lease_name() must be a string; got {text!r:.80}")
     readable = "-".join(re.findall(r"[A-Za-z0-9._@]+", text))[:95]
     # As in JavaScript, two adjacent surrogates are one character, and a lone one is hashed as its own three bytes.

@@ -9,6 +9,7 @@ import math
 import time
 
 from ._config.checks import Duration, check_seconds, log, path_of
+from ._config.plain import plain
 from ._runtime.core import lock, run
 from ._transport.call import Call
 from ._transport.transport import Transport
@@ -30,7 +31,7 @@ class AsyncPool:
         self._order = (0, 0, 0)
         self._confirmed_at = self._refresh_at = -math.inf
         self._failing = False
-        self.name = name
+        self.name, self._name = name, plain(name)
 
     @property
     def stale(self) -> bool:
@@ -50,7 +51,7 @@ class AsyncPool:
                 if self._map is None or error.code == "CLOSED":
                     raise
                 if not self._failing:
-                    log.warning("keeping the last map of pool %s: %s", self.name, error)
+                    log.warning("keeping the last map of pool %s: %s", self._name, error)
                 self._failing = True
         assert self._map is not None
         try:
@@ -69,7 +70,7 @@ class AsyncPool:
         if reply.status != 304:
             body = reply.body
             if all(worker["state"] == "forgotten" for worker in body["workers"]):
-                raise LeaseholdError("SHARD_UNAVAILABLE", f"pool {self.name} has no workers yet", retryable=True)
+                raise LeaseholdError("SHARD_UNAVAILABLE", f"pool {self._name} has no workers yet", retryable=True)
             try:
                 new = PoolMap.from_json(body)
             except ValueError as error:

@@ -12,6 +12,7 @@ from typing import Any, Literal, NoReturn, TypedDict
 from urllib.parse import quote, urlencode
 
 from ._config.checks import Duration, check_name, check_seconds, path_of
+from ._config.plain import plain
 from ._quotas.plain_take import try_plain_take
 from ._quotas.take_queue import InOutage, WaitingTake
 from ._quotas.take_request import TakeRequest, send_settle, settle_later
@@ -95,7 +96,7 @@ class AsyncQuota:
 
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self._path = transport, path_of("quotas", name)
-        self.name = name
+        self.name, self._name = name, plain(name)
 
     async def try_take(self, cost: int = 1, *, key: Key | None = None, plan: str | None = None) -> Admission:
         """See `Quota.try_take`."""
@@ -115,7 +116,7 @@ class AsyncQuota:
             raise InvalidArgumentError(f"fail_open must be True or False; got {fail_open!r:.80}")
 
         def proceeds(error: LeaseholdError) -> bool:
-            return fail_open and error.code in OUTAGE and self._transport.fails_open.get(self.name, False)
+            return fail_open and error.code in OUTAGE and self._transport.fails_open.get(self._name, False)
 
         take, seconds = check_take(cost, key, plan), math.inf if wait is None else check_seconds(wait, "wait")
         in_outage: InOutage = "raise" if fail_open else "raise_if_new" if wait is None else "wait"
@@ -131,7 +132,7 @@ class AsyncQuota:
         """See `Quota.reserve`."""
         take = replace(check_take(cost, check_key(key), plan), is_estimate=True)
         admission = self._admitted(await self._admit(take, check_seconds(wait, "wait"), self._transport.timeout))
-        return AsyncReservation(self._transport, self.name, take, admission)
+        return AsyncReservation(self._transport, self._name, take, admission)
 
     async def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
         """See `Quota.get_key`."""
@@ -212,7 +213,7 @@ class AsyncQuota:
 
     def _admitted(self, admission: Admission) -> Admission:
         if not admission:
-            raise QuotaExceededError(self.name, admission.retry_after, admission.reason, admission.limits)
+            raise QuotaExceededError(self._name, admission.retry_after, admission.reason, admission.limits)
         return admission
 
     async def _admit(
@@ -230,10 +231,10 @@ class AsyncQuota:
         pending: WaitingTake | TakeRequest | None = None
         try:
             if wait > 0:
-                pending = WaitingTake(transport, self.name, take, wait, timeout, in_outage)
+                pending = WaitingTake(transport, self._name, take, wait, timeout, in_outage)
                 admission = await pending.run()
             else:
-                result = await try_plain_take(transport, first, self.name, take, timeout, repeats_if_cut > 0)
+                result = await try_plain_take(transport, first, self._name, take, timeout, repeats_if_cut > 0)
                 if isinstance(result, Admission):
                     return result
                 pending = result
@@ -271,6 +272,7 @@ class AsyncQuota:
 
 
 def _idempotency_headers(key: str | None) -> dict[str, str]:
+    key = plain(key)
     if key is not None and not (isinstance(key, str) and re.fullmatch(r"[!-~]{1,255}", key)):
         raise InvalidArgumentError(f"idempotency_key must be 1 to 255 visible ASCII characters; got {key!r:.80}")
     return {} if key is None else {"Idempotency-Key": key}
@@ -304,7 +306,7 @@ def _usage_query(
     if ended_since is None:
         return {"window": "current" if window is None else window, **query}
     if window is not None:
-        raise InvalidArgumentError(f"window and ended_since cannot be combined; remove {window!r:.80}")
+        raise InvalidArgumentError(f"window and ended_since cannot be combined; remove {plain(window)!r:.80}")
     if not isinstance(ended_since, datetime) or ended_since.utcoffset() is None:
         raise InvalidArgumentError(
             "ended_since must be a datetime with a time zone, such as datetime(2031, 2, 1, tzinfo=timezone.utc); "
@@ -323,7 +325,7 @@ def _segment(key: Key) -> str:
 
 
 def _query(**fields: object) -> str:
-    query = urlencode({name: value for name, value in fields.items() if value is not None}, errors="replace")
+    query = urlencode({name: plain(value) for name, value in fields.items() if value is not None}, errors="replace")
     return query and f"?{query}"
 
 

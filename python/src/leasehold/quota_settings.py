@@ -9,7 +9,8 @@ from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any, Literal, TypedDict, get_args
 
-from ._config.checks import log, path_of
+from ._config.checks import check_name, log, path_of
+from ._config.plain import plain
 from ._quotas.takes import Key, check_key
 from ._transport.call import Call
 from ._transport.transport import Transport
@@ -61,6 +62,7 @@ _TOO_OLD = re.compile(r'unknown field: .*"(allowances|timeZone)"')  # From a mem
 
 
 async def set_quota(transport: Transport, name: str, settings: QuotaSettings) -> int:
+    name = check_name(name)
     path, given = path_of("quotas", name), check_fields(settings, QuotaSettings, "a quota")
     # An omitted `allowances` or `timeZone` would keep its stored value.
     body = {**_limit_of(given, "a quota"), "timeZone": "UTC"}
@@ -101,7 +103,7 @@ def camel_case(option: str) -> str:
 def check_mapping(value: object, what: str) -> Mapping[Any, Any]:
     if not isinstance(value, Mapping):
         raise InvalidArgumentError(f"{what} must be a dict; got {value!r:.80}")
-    return value
+    return {plain(key): plain(one) for key, one in value.items()}
 
 
 def check_fields(value: object, kind: type, what: str) -> Mapping[str, Any]:
@@ -125,7 +127,7 @@ def check_texts(value: object, what: str) -> Sequence[str]:
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, Sequence) or not all(isinstance(one, str) for one in texts):
         raise InvalidArgumentError(f"{what} must be a string or a list of strings; got {value!r:.80}")
-    return texts
+    return [plain(one) for one in texts]
 
 
 def parse_rate(text: str) -> dict[str, int]:

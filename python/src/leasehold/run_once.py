@@ -13,7 +13,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from ._assignable import assignable
 from ._config.checks import Duration, check_integer, check_name, check_seconds, log
+from ._config.plain import plain
 from ._leases.outcomes import Recording
 from ._leases.watch import Work, check_renew_for
 from ._runtime.callbacks import WrongKindError
@@ -48,10 +50,10 @@ class RunResult(Generic[T]):
         return self.ran
 
     def __repr__(self) -> str:
-        failure = "" if self.failure is None else f", failure={self.failure!r}"
+        failure = f", failure={vars(self)['_failure']!r}" if "_failure" in vars(self) else ""
         return f"RunResult(ran={self.ran!r}, value={self.value!r}{failure})"
 
-    @property
+    @assignable
     def failure(self) -> JobFailure | None:
         """If this call skipped a job whose run had failed, how it failed.
 
@@ -79,7 +81,7 @@ async def run_once(
     attempts: int | None,
     expect_every: Duration | None,
 ) -> RunResult[T]:
-    given = {"at_least": at_least, "ttl": ttl}
+    given = {"at_least": plain(at_least), "ttl": plain(ttl)}
     recording = Recording("job", at_least=check_seconds(at_least, "at_least", 0, DAY))
     renew_for, ttl = check_renew_for(renew_for), check_seconds(ttl, "ttl", 0.1, DAY)
     if attempts is None:
@@ -88,9 +90,10 @@ async def run_once(
         recording.attempts = check_integer(attempts, "attempts", 1, _ATTEMPTS_MAX)
     if expect_every is not None:
         recording.expect_every = check_seconds(expect_every, "expect_every", 1, 400 * DAY)
-    _warn_of_milliseconds(transport, check_name(name), given)
+    job_name = check_name(name)
+    _warn_of_milliseconds(transport, job_name, given)
     job = _Job(transport, name, {"ttl": ttl, "holder": holder}, recording, work, renew_for)
-    return await transport.activity.track(Operation("job", name), job.run)
+    return await transport.activity.track(Operation("job", job_name), job.run)
 
 
 class _Job(Generic[T]):
@@ -104,7 +107,7 @@ class _Job(Generic[T]):
         renew_for: float,
     ) -> None:
         self._transport, self._activity, self._pid = transport, transport.activity, os.getpid()
-        self._name, self._recording, self._work, self._renew_for = name, recording, work, renew_for
+        self._name, self._recording, self._work, self._renew_for = plain(name), recording, work, renew_for
         self._acquisition = Acquisition(transport, name, options, block=True, recording=recording)
         self._own_error: Exception | None = None  # What this caller's latest attempt raised.
         self._failure: JobFailure | None = None  # The latest that the cluster has reported.

@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from ._config.plain import plain
+
 _U32 = 0xFFFFFFFF
 _KNOTS = 4096
 _TENANT_BYTES_MAX = 255
@@ -76,6 +78,7 @@ class PoolMap:
 
         `size` overrides the tenant's stored size and the pool's. Shards of different `layer`s are independent.
         """
+        tenant, size, layer = plain(tenant), plain(size), plain(layer)
         _check(tenant, size, layer)
         size = size or self._sizes.get(tenant) or self._size
         reach = size + self._replacements

@@ -9,6 +9,7 @@ import re
 from datetime import timedelta
 
 from ..errors import InvalidArgumentError
+from .plain import plain
 
 Duration = float | timedelta | str
 """Seconds, a `timedelta`, or a string such as "250ms", "10s", "1.5m", "2h" or "7d"."""
@@ -21,6 +22,7 @@ _UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def check_name(value: str, what: str = "name") -> str:
+    value = plain(value)
     if not isinstance(value, str) or not _NAME.fullmatch(value) or not _BAD_SEGMENTS.isdisjoint(value.split("/")):
         raise InvalidArgumentError(
             f"{what} must be 1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, "
@@ -30,6 +32,7 @@ def check_name(value: str, what: str = "name") -> str:
 
 
 def check_integer(value: int, what: str, low: int, high: int) -> int:
+    value = plain(value)
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
         raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
     return value
@@ -39,7 +42,7 @@ def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = ma
     """Returns a duration in seconds."""
     if (type(value) is float or type(value) is int) and low <= value <= high:
         return value
-    if isinstance(value, str):
+    if isinstance(value := plain(value), str):
         seconds = _parse_duration(value)
     else:
         seconds = value.total_seconds() if isinstance(value, timedelta) else value

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from ..errors import InvalidArgumentError
 from .endpoint import Endpoint
+from .plain import plain
 from .secrets import Settings
 
 DEFAULT_URL = "http://127.0.0.1:7420"
@@ -50,8 +51,8 @@ def resolve(endpoints: str | Sequence[str] | None, settings: Settings) -> list[E
 
 
 def _members(endpoints: str | Sequence[str], what: str) -> list[Endpoint]:
-    urls = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-    members = [Endpoint(url, what) for url in dict.fromkeys(str(url).strip() for url in urls)]
+    urls = plain(endpoints).split(",") if isinstance(endpoints, str) else endpoints
+    members = [Endpoint(url, what) for url in dict.fromkeys(str(plain(url)).strip() for url in urls)]
     if len({member.tls for member in members}) != 1:
         raise InvalidArgumentError(f"{what} must be one or more URLs, either all http:// or all https://")
     return members

@@ -141,7 +141,9 @@ class Group:
             if failures or self._is_stopping():
                 return
             try:
-                if grant := await self._try_acquire(self._options.name, self._options.count, Recording("partition")):
+                if grant := await self._try_acquire(
+                    self._options.given_name, self._options.count, Recording("partition")
+                ):
                     grant.watch.renewers, grant.watch.checkers = self._renewers, self._checkers
                     grants.append(grant)
             except LeaseholdError as error:

@@ -40,7 +40,8 @@ class Options:
 
         if len(check_name(name)) > _NAME_MAX:
             raise InvalidArgumentError(f"name must be at most {_NAME_MAX} bytes, because the workers hold NAME/workers")
-        self.name, self.is_async, self.stop = name, is_async, check_stop(stop, is_async)
+        self.name, self.is_async, self.stop = check_name(name), is_async, check_stop(stop, is_async)
+        self.given_name = name  # For `Lease.name`, which is the caller's own object.
         self.count = check_count(count)
         self.ttl = check_seconds(ttl, "ttl", 0.1, 86400)
         self.renew_for = None if renew_for is None else check_renew_for(renew_for)

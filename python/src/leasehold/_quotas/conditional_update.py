@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Callable, Collection
 from typing import Any
 
-from .._config.checks import path_of
+from .._config.checks import check_name, path_of
 from .._transport.backoff import backoff_max, jitter
 from .._transport.call import Call, Reply
 from .._transport.transport import Transport
@@ -31,9 +31,10 @@ async def conditional_update(
     apply: Callable[[Spec], Spec],
 ) -> int:
     """Returns the resulting version. `status_fields` are the fields of a read that are not settings."""
+    name = check_name(name)
     path, deadline = path_of(collection, name), time.monotonic() + transport.timeout
     if if_version is not None:
-        check_integer(if_version, "if_version", 0, 2**53 - 1)
+        if_version = check_integer(if_version, "if_version", 0, 2**53 - 1)
     for attempt in range(1, _ATTEMPTS_MAX + 1):
         read = await transport.send(Call("GET", path, expect=("version",)), _left(deadline))
         version = _version_of(read)

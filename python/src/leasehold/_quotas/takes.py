@@ -1,6 +1,6 @@
 """A take's arguments and result."""
 
-from __future__ import annotations
+# Annotations are evaluated here, because `Admission.__module__` names a module that could not resolve them.
 
 import numbers
 from collections.abc import Mapping
@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID
 
+from .._config.plain import plain
 from .._transport.call import Reply
 from ..errors import InvalidArgumentError
 from ..limits import Limit, exhausted_in, limits_of
@@ -55,6 +56,12 @@ class Admission:
     def __bool__(self) -> bool:
         return self.admitted
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update({"headers": {}, **state})  # Pickles of 0.3.0 lack it, and it has no default in the class.
+
+
+Admission.__module__ = "leasehold"  # For pickles: this is its only name that every release has.
+
 
 @dataclass(unsafe_hash=True)  # Never changed. Freezing it would triple the cost of creating it.
 class Take:
@@ -68,12 +75,13 @@ class Take:
 
 
 def check_take(cost: int, key: Key | None, plan: str | None) -> Take:
-    return Take(check_integer(cost, "cost", 1, TOKENS_MAX), None if key is None else check_key(key), plan)
+    return Take(check_integer(cost, "cost", 1, TOKENS_MAX), None if key is None else check_key(key), plain(plan))
 
 
 def check_integer(value: float, what: str, low: int, high: int) -> int:
     if type(value) is int and low <= value <= high:
         return value
+    value = plain(value)
     whole = isinstance(value, _INTEGERS) or (isinstance(value, float) and value.is_integer())
     if not whole or isinstance(value, bool) or not low <= value <= high:
         raise InvalidArgumentError(f"{what} must be an integer from {low} to {high}; got {value!r:.80}")
@@ -82,11 +90,11 @@ def check_integer(value: float, what: str, low: int, high: int) -> int:
 
 def key_text(key: object) -> str:
     if isinstance(key, str):
-        return key
+        return plain(key)
     if isinstance(key, UUID):
         return str(key)
     if isinstance(key, numbers.Integral) and not isinstance(key, bool):
-        return str(int(key))
+        return str(int(plain(key)))
     raise InvalidArgumentError(f"key must be a string, an integer or a UUID; got {type(key).__name__}")
 
 

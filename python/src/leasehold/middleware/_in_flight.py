@@ -25,6 +25,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
+from .._config.plain import plain
 from .._quotas.take_request import send_settle
 from .._quotas.takes import TOKENS_MAX, Admission, Take, admission_of, settle_body
 from .._runtime.core import Wakeup, lock
@@ -75,7 +76,8 @@ class Attempt:
 
     def __init__(self, quota: AsyncQuota, take: Take, timeout: float) -> None:
         self._quota, self._transport, self._take, self._timeout = quota, quota._transport, take, timeout
-        self._id = (os.getpid(), id(self._transport), quota.name, take.key)
+        self._name = plain(quota.name)
+        self._id = (os.getpid(), id(self._transport), self._name, take.key)
         self._admission: Admission | None = None
         self._local_mark: _LocalMark | None = None
         self._marker: tuple[str, int] | None = None
@@ -194,7 +196,7 @@ class Attempt:
     async def _adjust(self, key: str | None, tokens: int) -> None:
         send = partial(self._transport.send, timeout=self._timeout)
         with contextlib.suppress(LeaseholdError):
-            await send_settle(send, self._quota.name, _adjustment(key, tokens), uuid.uuid4().hex)
+            await send_settle(send, self._name, _adjustment(key, tokens), uuid.uuid4().hex)
 
     async def _wait_for_turn(self, deadline: float) -> None:
         runtime = self._transport.runtime
@@ -217,7 +219,7 @@ class Attempt:
                     waiters.queue[0].set()
 
     def _settles(self, refund: bool) -> _Settles:
-        settles = _Settles(self._quota.name, self._local_mark)
+        settles = _Settles(self._name, self._local_mark)
         if refund and self._admission is not None and self._admission.charged:
             settles.refund = settle_body(self._take, self._admission, 0)
         if self._marker is not None:
@@ -231,7 +233,7 @@ class Attempt:
             return await self._transport.send(call, _BACKGROUND_TIMEOUT, cleanup=True)
 
         if settles.refund or settles.unmark:
-            self._transport.refunds.add(self._quota.name, partial(settles.send, send_once))
+            self._transport.refunds.add(self._name, partial(settles.send, send_once))
 
 
 @dataclass

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any
 
 from .._config.checks import check_seconds, log
+from .._config.plain import plain
 from .._quotas.take_request import refund
 from .._quotas.takes import Admission, Take
 from .._runtime.failures import is_from_signal_handler
@@ -118,6 +119,10 @@ class Limiter:
         for warning in ineffective_options(options):
             self._warn(warning)
 
+    @property
+    def _name(self) -> str:
+        return plain(self._quota.name)
+
     def request(
         self, method: str, path: str, headers: Mapping[str, str], peer: str | None, raw: MutableMapping[str, Any]
     ) -> Request:
@@ -153,7 +158,7 @@ class Limiter:
         if key is None and options["without_key"] == "pass":
             return Passed()
         if key is None and options["without_key"] == "refuse":
-            return _rejected("INVALID_ARGUMENT", f"missing rate-limit key for {self._quota.name}", {})
+            return _rejected("INVALID_ARGUMENT", f"missing rate-limit key for {self._name}", {})
         if key is None and request.address is None and options["without_key"] is None:
             self._warn('requests have no address and share one bucket; on a Unix socket, set trusted_proxies="unix"')
         plan = await self._call_or_warn("plan", options["plan"], request, failed=_FAILED)
@@ -161,7 +166,7 @@ class Limiter:
             return _TakeWithoutPlan(cost, key or NO_KEY, None)
         if not (isinstance(plan, str) or plan is None or plan is False):
             self._warn_of_result("plan", plan, "no plan is used; return the plan's name as a str")
-        return Take(cost, key or NO_KEY, plan if isinstance(plan, str) and plan else None)
+        return Take(cost, key or NO_KEY, plain(plan) if isinstance(plan, str) and plan else None)
 
     def _count_keyless(self, key: str | None) -> None:
         self._keyless_until_warning = self._keyless_until_warning - 1 if key is None else math.inf
@@ -180,7 +185,7 @@ class Limiter:
             sent, admission, attempt = await self._admit(take, 0.0 if probing else self.wait)
             if probing:
                 self._breaker.succeeded()
-                log.warning("rate limit %s: the cluster decides requests again", self._quota.name)
+                log.warning("rate limit %s: the cluster decides requests again", self._name)
                 if self.wait and not admission:
                     sent, admission, attempt = await self._admit(take, self.wait)
         except LeaseholdError as error:
@@ -191,14 +196,14 @@ class Limiter:
         try:
             await self._read_setting()
         except BaseException:
-            refund(self._quota._transport, [(self._quota.name, sent)], admission)
+            refund(self._quota._transport, [(self._name, sent)], admission)
             if attempt is not None:
                 attempt.end_later(False)
             raise
         if admission._failed_open and self._options["when_unavailable"] == "deny":
             text = "a member without a quorum admits requests despite when_unavailable, because the quota fails open"
             self._warn(f'{text}; set its whenUnavailable to "deny"', "when_unavailable")
-        name, reason, headers = self._quota.name, admission.reason, admission.headers
+        name, reason, headers = self._name, admission.reason, admission.headers
         if take.key is None:
             # As in Node.js, a shared quota shows only when to retry: its tokens are not this caller's to plan with.
             seconds = str(max(1, math.ceil(admission.retry_after)))
@@ -292,7 +297,7 @@ class Limiter:
         if error.code in OUTAGE:
             was_open = self._breaker.open
             self._breaker.failed(started)
-            name, outcome = self._quota.name, "pass unchecked" if self._fails_open else "get 503"
+            name, outcome = self._name, "pass unchecked" if self._fails_open else "get 503"
             if self._breaker.open and not was_open:
                 log.warning("rate limit %s: requests %s during an outage: %s", name, outcome, error)
             elif not was_open and started >= self._warn_of_timeout_at:
@@ -311,7 +316,7 @@ class Limiter:
 
     def _choice_for(self, code: str) -> str:
         policy = self._policy
-        if policy == "unknown" and self._quota._transport.fails_open.get(self._quota.name):
+        if policy == "unknown" and self._quota._transport.fails_open.get(self._name):
             policy = "allow_in_outage"
         return choice_for(code, self._options, policy)
 
@@ -324,7 +329,7 @@ class Limiter:
 
     def _undecided(self, allow: bool, code: str = "NO_QUORUM", cause: str | None = None) -> Passed | Rejected:
         cause = cause or _CAUSES.get(code)
-        detail = f"cannot check the rate limit {self._quota.name}{f': {cause}' if cause else ' right now'}"
+        detail = f"cannot check the rate limit {self._name}{f': {cause}' if cause else ' right now'}"
         return Passed() if allow else _rejected(code, detail, {"retry-after": "1"}, retryAfterMs=1000)
 
     async def _read_setting(self) -> None:
@@ -351,7 +356,7 @@ class Limiter:
             self._policy = "allow_in_outage" if reply.body.get("shadow") else "deny"
         if self.wait == math.inf and self._fails_open:
             self._warn("the quota fails open, but wait=inf outlasts every outage; pass a finite wait", "wait")
-        if self._policy == "unknown" and self._quota.name not in transport.fails_open:
+        if self._policy == "unknown" and self._name not in transport.fails_open:
             self._warn("cannot read whenUnavailable, so an outage means 503; grant quota:read, or set when_unavailable")
 
     async def _call(self, callback: Callable[..., Any], *arguments: object) -> Any:
@@ -383,4 +388,4 @@ class Limiter:
         """Logs once for each `option`. Without one, it logs each text once, up to a limit, since requests vary it."""
         if (option or text) not in self._warned and (option or len(self._warned) < _WARNINGS_MAX):
             self._warned.add(option or text)
-            log.warning("rate limit %s: %s", self._quota.name, text)
+            log.warning("rate limit %s: %s", self._name, text)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, cast
 
 from .._config.checks import Duration, check_seconds
+from .._config.plain import plain
 from .._quotas.takes import TOKENS_MAX, check_integer
 from ..errors import InvalidArgumentError
 from ._request import Request, RequestKey, Response
@@ -85,6 +86,7 @@ _CHOICES = {
 
 def check_options(given: RateLimitOptions, blocking: bool) -> RateLimitOptions:
     """Returns the options with their defaults."""
+    given = cast(RateLimitOptions, {name: plain(value) for name, value in given.items()})
     options: RateLimitOptions = {**_DEFAULTS, **given}
     for name, value in given.items():
         if name not in _DEFAULTS:
@@ -136,6 +138,7 @@ def ineffective_options(options: RateLimitOptions) -> list[str]:
 
 
 def to_cost(value: object) -> int:
+    value = plain(value)
     if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
         raise InvalidArgumentError(f"a rate limit's cost must be a number of 0 or more; got {value!r:.80}")
     return math.ceil(min(value, TOKENS_MAX))
