@@ -26,6 +26,10 @@ def check_stop(stop: Event | None, is_async: bool) -> Event | None:
 class WrongKindError(InvalidArgumentError):
     """A function is async and must not be, or the reverse. No retry can help."""
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # As the public class, which every release can load.
+        return Exception.__new__, (InvalidArgumentError, *self.args), self.__dict__
+
 
 class Callback:
     """Rejects the wrong kind of function at once, or at its first call if a wrapper could hide the kind."""
