@@ -21,6 +21,7 @@ export const PROBLEM_ANCHORS = {
   ETCD_SIZE_UNKNOWN: 'etcd-size-unknown',
   JWT_KEYS_FAILING: 'jwt-keys-stale',
   NOT_READY: 'member-not-ready',
+  PEER_LINK_DOWN: 'peer-link-down',
   POOL_FROZEN: 'pool-frozen',
   STATE_BUDGET: 'state-budget',
   USAGE_BUDGET: 'usage-budget',

@@ -250,6 +250,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the leader cannot reach {{ $value }} of the voters"
           runbook: docs/operations/runbook.md#voter-unreachable
+      # Both ends must report it. A member that is down reports nothing, and has its own alert.
+      - alert: LeaseholdPeerLinkDown
+        expr: count by (job, link) (max by (job, link, peer) (leasehold_peer_link_up) == 0) == 2
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.link | reReplaceAll `,` ` and ` }} are running, but cannot reach each other"
+          runbook: docs/operations/runbook.md#peer-link-down
       - alert: LeaseholdFrequentLeaderChanges
         expr: max by (job) (increase(leasehold_leader_changes_total[15m])) > 5
         labels: { severity: ticket }

@@ -273,6 +273,10 @@ export class EtcdLog implements ReplicatedLog {
     return this.#links.forward(to, message)
   }
 
+  dialError(peer: PeerId): string | undefined {
+    return this.#links.dialError(peer)
+  }
+
   readBarrier(): Promise<void> {
     if (this.#state !== 'live') return Promise.reject(new ProtocolError('NO_QUORUM', 'this member is not serving'))
     return this.#reads.barrier().catch((error: unknown) => {

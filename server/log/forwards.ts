@@ -3,7 +3,7 @@
  * batch is identified by its origin's incarnation and a sequence number. A leader accepts only batches
  * addressed to its own term. Otherwise a delayed message could be appended in a term that its sender never saw.
  */
-import type { Draw, Incarnation, LogIndex, Term } from '@leasehold/protocol'
+import type { Draw, Incarnation, LogIndex, PeerId, Term } from '@leasehold/protocol'
 
 export const FORWARD = { batch: 1, rejection: 2, health: 3, draw: 4, peerMessage: 5 } as const
 
@@ -40,6 +40,28 @@ export interface ForwardRejection {
   readonly reason: RejectionReason
 }
 
+export const LINK_REPORT_LIMITS = {
+  /** Broken links in one report: more than nine voters can have. */
+  brokenMax: 64,
+  /** Characters of a dial error. */
+  errorMax: 512,
+} as const
+
+/** Two running members that have no link to each other. */
+export interface BrokenLink {
+  /** In ascending order. */
+  readonly peers: readonly [PeerId, PeerId]
+  /** The address that each of them dials, and its error. Null for a version that does not report it. */
+  readonly errors: readonly [string | null, string | null]
+}
+
+export interface LinkReport {
+  /** The peers that the sender has had no link to for a while, with the address that it dials, and its error. */
+  readonly unreached: ReadonlyMap<PeerId, string>
+  /** The pairs of the sender's linked peers that have no link to each other. */
+  readonly broken: readonly BrokenLink[]
+}
+
 /** A member's health, which it periodically sends to the others. */
 export interface HealthReport {
   readonly kind: typeof FORWARD.health
@@ -54,6 +76,8 @@ export interface HealthReport {
   readonly usageBudgetBytes?: number
   /** Its wall clock, in Unix milliseconds. Sent only with both budgets. */
   readonly wallMs?: number
+  /** Its missing links. Sent only with `wallMs`. */
+  readonly links?: LinkReport
 }
 
 /** A token prefetch for the leader of `term`. It has no reply: the sender repeats it until it sees it applied. */

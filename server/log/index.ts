@@ -3,19 +3,31 @@
 export { ELECTION_TIMEOUT_MS, electionTicks, timeoutScaleOf } from './election-timeout.js'
 export { Flushes } from './flushes.js'
 export {
+  type BrokenLink,
   FORWARD,
   type Forward,
   type ForwardedBatch,
   type ForwardedDraw,
   type ForwardRejection,
   type HealthReport,
+  LINK_REPORT_LIMITS,
+  type LinkReport,
   type PeerMessage,
   REJECTION,
   type RejectionReason,
 } from './forwards.js'
 export { LOG_LIMITS } from './limits.js'
 export { Links } from './links.js'
-export type { EtcdStatus, LogListener, LogStatus, Registry, ReplicatedLog, ReplicationState, Voters } from './log.js'
+export type {
+  EtcdStatus,
+  LogListener,
+  LogStatus,
+  PeerStatus,
+  Registry,
+  ReplicatedLog,
+  ReplicationState,
+  Voters,
+} from './log.js'
 export {
   countCommands,
   type Draft,

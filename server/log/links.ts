@@ -104,6 +104,10 @@ export class Links implements TransportListener {
     return this.#transport.linkFormat?.(peer) ?? FORMATS.max
   }
 
+  dialError(peer: PeerId): string | undefined {
+    return this.#transport?.dialError?.(peer)
+  }
+
   sendBulk(to: PeerId, bytes: Uint8Array): boolean {
     return this.#transport?.isLinked(to) === true && this.#transport.send(to, CHANNEL.bulk, bytes)
   }

@@ -150,6 +150,8 @@ export interface ReplicatedLog {
   flush(): void
   /** Sends on the forwarding channel. Returns false, and sends nothing, if the link is down or its buffer is full. */
   send(to: PeerId, message: Forward): boolean
+  /** See `Transport.dialError`. */
+  dialError(peer: PeerId): string | undefined
   /** Resolves once everything committed before the call is applied locally. Rejects with NO_QUORUM on timeout. */
   readBarrier(): Promise<void>
   /** A snapshot with every write acknowledged before the call. Rejects with NO_QUORUM if that cannot be confirmed. */

@@ -16,7 +16,8 @@
  *
  *   batch                    [kind, term, member, incarnation, batch, body, true if authentication is enabled]
  *   rejection                [kind, term, incarnation, batch, reason]
- *   health                   [kind, term, applied, diskLow, and if any: budgetBytes, usageBudgetBytes, wallMs]
+ *   health                   [kind, term, applied, diskLow, and if any: budgetBytes, usageBudgetBytes, wallMs,
+ *                             [[peer, error], ...] unreached, [[peer, peer, error, error], ...] broken]
  *   draw                     [kind, term, ...drawFields(draw)]
  *   peerMessage              [kind, term, body]
  *
@@ -30,6 +31,7 @@ import {
   checkCount,
   checkInteger,
   checkNatural,
+  checkPeerId,
   checkText,
   clusterMs,
   decodeCommands,
@@ -46,7 +48,14 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '../raft/index.js'
-import { FORWARD, type Forward, REJECTION, type RejectionReason } from './forwards.js'
+import {
+  FORWARD,
+  type Forward,
+  LINK_REPORT_LIMITS,
+  type LinkReport,
+  REJECTION,
+  type RejectionReason,
+} from './forwards.js'
 import { type ReplicaEntry, toReplicaEntry } from './log-entry.js'
 
 export const MESSAGE_LIMITS = {
@@ -95,7 +104,7 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.term,
         forward.applied,
         forward.diskLow,
-        ...untilAbsent([forward.budgetBytes, forward.usageBudgetBytes, forward.wallMs]),
+        ...untilAbsent([forward.budgetBytes, forward.usageBudgetBytes, forward.wallMs, ...linkFields(forward.links)]),
       ])
     case FORWARD.draw:
       return pack([forward.kind, forward.term, ...drawFields(forward.draw)])
@@ -138,6 +147,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         ...(f.length > 4 && { budgetBytes: checkNatural(f[4], 'budgetBytes') }),
         ...(f.length > 5 && { usageBudgetBytes: checkNatural(f[5], 'usageBudgetBytes') }),
         ...(f.length > 6 && { wallMs: checkNatural(f[6], 'wallMs') }),
+        ...(f.length > 8 && { links: linksAt(f, 7) }),
       }
     case FORWARD.draw:
       return { kind: FORWARD.draw, term: termAt(f, 1), draw: drawOfFields(f.slice(2)) }
@@ -146,6 +156,27 @@ export function decodeForward(bytes: Uint8Array): Forward {
       return { kind: FORWARD.peerMessage, term: termAt(f, 1), body: bodyAt(f, 2) }
     default:
       throw invalidArgument('unknown kind of forwarded message')
+  }
+}
+
+function linkFields(links: LinkReport | undefined): Fields {
+  if (links === undefined) return []
+  return [[...links.unreached], links.broken.map(({ peers, errors }) => [...peers, ...errors])]
+}
+
+function linksAt(f: Fields, at: number): LinkReport {
+  const { brokenMax, errorMax } = LINK_REPORT_LIMITS
+  const rows = (value: unknown, name: string, max: number): Fields[] =>
+    checkArray(value, name)
+      .slice(0, max)
+      .map((row) => checkArray(row, name))
+  const error = (value: unknown): string => checkText(value, 'a dial error').slice(0, errorMax)
+  return {
+    unreached: new Map(rows(f[at], 'unreached', LIMITS.peersMax).map(([peer, why]) => [checkPeerId(peer), error(why)])),
+    broken: rows(f[at + 1], 'broken', brokenMax).map(([a, b, there, back]) => ({
+      peers: [checkPeerId(a), checkPeerId(b)],
+      errors: [there === null ? null : error(there), back === null ? null : error(back)],
+    })),
   }
 }
 

@@ -55,7 +55,10 @@ export function readHandshake(
     stop()
     done(received)
   }
-  const onTimeout = (): void => fail(new HandshakeError(`sent no handshake within ${timeoutMs} ms`))
+  const onTimeout = (): void => {
+    const reason = socket.connecting ? 'connection timed out after' : 'sent no handshake within'
+    fail(new HandshakeError(`${reason} ${timeoutMs} ms`))
+  }
   const onLookupTimeout = (): void => fail(new HandshakeError(`DNS lookup timed out after ${lookupTimeoutMs} ms`))
   const onLookup = (): void => {
     cancelTimer()

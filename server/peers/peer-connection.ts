@@ -12,7 +12,7 @@ import { memberOf, type PeerId } from '@leasehold/protocol'
 import { type Address, formatAddress } from './address.js'
 import { Backoff } from './backoff.js'
 import { type DialResult, dial } from './dial.js'
-import { type Hello, isTransient, type Welcome } from './handshake.js'
+import { type Hello, isTransient, REFUSED, type Welcome } from './handshake.js'
 import type { Link } from './link.js'
 import type { PeerListener } from './peer-listener.js'
 
@@ -34,6 +34,8 @@ export class PeerConnection {
   #addressIndex = 0
   /** When dials began to fail; null if none has failed since the last link came up. */
   #failingSinceMs: number | null = null
+  /** Why the last dial of each address failed, since the last link came up. */
+  readonly #dialErrors = new Map<string, string>()
   /** The peer's reason, if it answered the last dial with a rejection that is not transient. */
   rejection: string | null = null
   link: Link | null = null
@@ -68,8 +70,14 @@ export class PeerConnection {
     this.#helloSent = false
     this.#cancelDial = dial(
       { ...options, timeoutMs: limits.dialMsMax, onSend: () => (this.#helloSent = true) },
-      (outcome) => this.#onDialResult(outcome),
+      (outcome) => this.#onDialResult(formatAddress(address), outcome),
     )
+  }
+
+  /** See `Transport.dialError`. */
+  get dialError(): string | undefined {
+    const failed = this.addresses.map(formatAddress).filter((address) => this.#dialErrors.has(address))
+    return failed.map((address) => `${address} (${this.#dialErrors.get(address)})`).join(' and ') || undefined
   }
 
   /** A link is up, or is being accepted. */
@@ -136,6 +144,7 @@ export class PeerConnection {
     this.silentMs = 0
     this.rejection = null
     this.#failingSinceMs = null
+    this.#dialErrors.clear()
     this.#upSinceMs = this.#owner.peerListener.clock.monotonicMs()
     this.#owner.up(this, link)
   }
@@ -148,10 +157,10 @@ export class PeerConnection {
     this.#owner.down(this, reason)
   }
 
-  #onDialResult(outcome: DialResult | Error): void {
+  #onDialResult(address: string, outcome: DialResult | Error): void {
     this.#cancelDial = null
     if (outcome instanceof Error) {
-      this.#onDialError(outcome)
+      this.#onDialError(address, outcome)
       this.#scheduleRedial(false)
       return
     }
@@ -164,8 +173,11 @@ export class PeerConnection {
     }
     outcome.socket.destroy()
     this.#addressIndex++
-    if (handshake.kind !== 'refused') this.#scheduleRedial(true)
-    else {
+    if (handshake.kind !== 'refused') {
+      this.#dialErrors.set(address, 'answered as another member, cluster or format')
+      this.#scheduleRedial(true)
+    } else {
+      if (handshake.code !== REFUSED.simultaneous) this.#dialErrors.set(address, `rejected: ${handshake.detail}`)
       const transient = isTransient(handshake.code)
       this.rejection = transient ? null : handshake.detail
       const fields = { peer: this.peer, code: handshake.code, reason: handshake.detail }
@@ -176,8 +188,11 @@ export class PeerConnection {
   }
 
   /** Logs the failure only once the peer has been unreachable for longer than a restart takes. */
-  #onDialError({ message: reason }: Error): void {
+  #onDialError(address: string, error: NodeJS.ErrnoException): void {
     const { clock, limits, warnings } = this.#owner.peerListener
+    // The error for a name with several addresses has a code, but no message.
+    const reason = error.message.trim() || (error.code ?? error.name)
+    this.#dialErrors.set(address, reason)
     this.#addressIndex++
     this.rejection = null
     this.#failingSinceMs ??= clock.monotonicMs()

@@ -195,6 +195,10 @@ export class TcpTransport implements Transport {
     return this.#connections.get(peer)?.silentMs ?? 0
   }
 
+  dialError(peer: PeerId): string | undefined {
+    return this.#connections.get(peer)?.dialError
+  }
+
   get rejection(): string | null {
     for (const { rejection } of this.#connections.values()) if (rejection !== null) return rejection
     return null

@@ -1,4 +1,5 @@
 /** The public interface of the replica module. */
+export { type BrokenLink, isQuorum } from '../log/index.js'
 export {
   ChurnMap,
   type DrawOutcome,

@@ -109,6 +109,8 @@ export const REPLICA_LIMITS = {
   subscribersMax: 10_000,
 
   reportMs: 1_000,
+  /** Two running members that have had no link for this long are reported. Several redials and reports fit in it. */
+  brokenLinkMs: 5_000,
   /** A sync that takes this long is noticeable to clients. */
   slowSyncMs: 50,
   /** A leader transfers leadership once it has recently waited this much longer for its own disk than for a quorum. */

@@ -142,6 +142,8 @@ export class ReplicaLifecycle implements Replica {
       appliedIndex: this.#applier.appliedIndex,
       peerApplied: this.#applier.peerHealth.applied,
       connectedPeers: this.#applier.peerHealth.connected,
+      unreachedPeers: this.#applier.links.report.unreached,
+      brokenLinks: this.#applier.links.broken,
       clusterMs: this.state.timeMs,
       format: this.#applier.format,
       leases: this.state.leaseCount,
@@ -388,6 +390,7 @@ export class ReplicaLifecycle implements Replica {
     this.#reportedMs = nowMs
     void this.#checkDisk()
     this.#clockRate.sample(nowMs, this.state.hasTimers ? this.state.timeMs : null)
+    this.#applier.links.update(this.#log.status.peers, this.#applier.peerHealth.connected, nowMs)
     this.#applier.reportHealth()
     this.#applier.clocks.check(this.state.configuration)
     this.#stateLimits.report()

@@ -12,7 +12,7 @@ import type {
   UsageReport,
   Want,
 } from '@leasehold/protocol'
-import type { LogStatus } from '../log/index.js'
+import type { BrokenLink, LogStatus } from '../log/index.js'
 import type { DrawResult, Revocation } from '../machine/index.js'
 import type { EventPage, EventQuery, HistoryStatus } from '../storage/index.js'
 import type { MembershipChange } from './membership/plan-change.js'
@@ -36,6 +36,10 @@ export interface MemberStatus extends LogStatus {
   readonly peerApplied: ReadonlyMap<PeerId, number>
   /** The peers that have been in contact since their link last went down. Omitted if unknown. */
   readonly connectedPeers?: ReadonlySet<PeerId>
+  /** The peers that this member has had no link to for a while, with the address that it dials, and its error. */
+  readonly unreachedPeers?: ReadonlyMap<PeerId, string>
+  /** The pairs of running members that have no link to each other. */
+  readonly brokenLinks?: readonly BrokenLink[]
   readonly clusterMs: ClusterMs
   /** The format in use. Features of newer formats are not written yet. */
   readonly format: number

@@ -80,6 +80,17 @@ t.test('each state of the cluster gets its sentences', async (t) => {
   for (const [name, [cluster, expected]] of Object.entries(CASES)) t.match(textOf(cluster), expected, name)
 })
 
+t.test('a member behind a broken link is not also reported as unreachable', async (t) => {
+  const cluster = clusterOf([{}, {}, { ...DOWN, dialError: 'host:1 (refused)' }])
+  t.match(textOf(cluster), /^warn: n3 is unreachable. One more .* This member dials n3 at host:1 \(refused\).$/)
+  const summaries = (...between: string[]): string[] => {
+    const problems = [{ severity: 'warning', code: 'PEER_LINK_DOWN', detail: 'No link. Why.', between }] as const
+    return findingsOf(cluster, { ...IDLE, problems }).map(({ summary, runbook }) => `${summary} ${runbook}`)
+  }
+  t.same(summaries('n1', 'n3'), ['No link. peer-link-down'])
+  t.same(summaries('n2', 'n3'), ['n3 is unreachable. voter-unreachable', 'No link. peer-link-down'])
+})
+
 t.test('each problem links to the runbook', async (t) => {
   for (const [name, [cluster]] of Object.entries(CASES))
     for (const { tone, runbook } of findingsOf(cluster, IDLE)) t.equal(runbook === null, tone === 'good', name)

@@ -31,6 +31,8 @@ const ASSIGNMENT_LIMITS: Series[] = [
 ]
 
 const problem = (labels: string): string => `leasehold_job_problem{name="a",${labels}}`
+const link = (from: string, to: string): string =>
+  `leasehold_peer_link_up{instance="${from}",peer="${to}",link="${[from, to].sort()}"}`
 
 const CASES: Readonly<Record<string, readonly Series[]>> = {
   NoLeader: [
@@ -133,6 +135,15 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
     ['leasehold_voters', 3, 3],
     ['leasehold_voters_live', 2, 2],
     ['leasehold_leading', 1, 0],
+  ],
+  // In the quiet cluster, n3 is down, a process that n2 has replaced still runs, and one link is briefly lost.
+  PeerLinkDown: [
+    [link('n2', 'n3'), 0, 0],
+    [link('n3', 'n2'), 0, '_'],
+    [link('n1', 'n3'), 1, 0],
+    [link('n1', 'n2'), 1, '1x37 0x9'],
+    [link('n2', 'n1'), 1, '1x37 0x9'],
+    ['leasehold_peer_link_up{instance="old",peer="n3",link="n2,n3"}', '_', 0],
   ],
   FrequentLeaderChanges: [['leasehold_leader_changes_total', '0x30 6x20', '0x30 4x20']],
   MemberRestarts: [READY, ['process_start_time_seconds', '1 2 3 4x50', '1 2 3x50']],
@@ -250,6 +261,22 @@ function changingCauseGroup() {
   }
 }
 
+function brokenLinkGroup() {
+  const exp_labels = { job: 'c', link: 'n2,n3', severity: 'ticket' }
+  const exp_annotations = {
+    summary: 'c: n2 and n3 are running, but cannot reach each other',
+    runbook: 'docs/operations/runbook.md#peer-link-down',
+  }
+  return {
+    name: 'one alert names both ends of a link',
+    interval: '30s',
+    input_series: [link('n2', 'n3'), link('n3', 'n2')].map((selector) => inputSeries(selector, 'c', 0)),
+    alert_rule_test: [
+      { eval_time: '3m', alertname: 'LeaseholdPeerLinkDown', exp_alerts: [{ exp_labels, exp_annotations }] },
+    ],
+  }
+}
+
 t.test('every alert has a case', async (t) => {
   const alerts = [...readFileSync(RULES, 'utf8').matchAll(/- alert: Leasehold(\w+)/g)].map(([, name]) => name)
   t.same(Object.keys(CASES).sort(), alerts.sort())
@@ -278,7 +305,7 @@ t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
   // The scraper may read no names.
   for (const [alert, labels] of JOB_PROBLEMS)
     tests.push(testGroup(alert, [READY, [`leasehold_job_problem{name="(other)",${labels}}`, 2, 0]]))
-  tests.push(changingCauseGroup())
+  tests.push(changingCauseGroup(), brokenLinkGroup())
   const file = join(scratch(t), 'tests.yaml')
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }))
   const tested = await runProgram(['promtool', 'test', 'rules', file])

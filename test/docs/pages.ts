@@ -50,6 +50,7 @@ async function metricRegions(): Promise<Regions> {
   const exposition = await new ServerTelemetry(pino({ enabled: false })).text({
     engine: 'raft',
     leaderChanges: 0,
+    links: [{ peer: 'n2', link: 'n1,n2', up: true }],
     waiting: [['example', 0, 0]],
     takes: { all: NO_TAKES, quotas: new Map([['example', NO_TAKES]]) },
     jobs: jobMetrics([failingJob('example')], () => true),

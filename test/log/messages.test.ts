@@ -284,6 +284,17 @@ t.test('a health report from 0.3.0 has no clock', async (t) => {
   t.same(unpack(encodeForward(report)), [FORWARD.health, 1, 2, false, 3])
 })
 
+t.test('a health report has missing links, unless it is from 0.6.0', async (t) => {
+  const released = [FORWARD.health, 1, 2, false, 3, 4, 5]
+  t.notOk('links' in decodeForward(pack(released)))
+  const fields = [...released, [['n2@d', 'refused']], [['n3@d', 'n4@d', null, 'timeout']]]
+  const report = decodeForward(pack(fields))
+  const broken = [{ peers: ['n3@d', 'n4@d'], errors: [null, 'timeout'] }]
+  t.same(report, { ...decodeForward(pack(released)), links: { unreached: new Map([['n2@d', 'refused']]), broken } })
+  t.same(unpack(encodeForward(report)), fields)
+  assertRejected(t, () => decodeForward(pack([...released, [['n2@d', 7]], []])), 'INVALID_ARGUMENT', /dial error/)
+})
+
 t.test('extra fields from a later version are ignored in a message, but rejected in an entry', async (t) => {
   assertProperty(
     t,

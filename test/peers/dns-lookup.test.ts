@@ -40,3 +40,10 @@ t.test('an IP address gets no time for a lookup, and a lookup has its own timeou
   clock.advance(30_000)
   t.match(outcomes, [/DNS lookup timed out after 30000 ms/])
 })
+
+t.test('a connection that is never accepted is not blamed on the handshake', async (t) => {
+  const { clock, socket, outcomes } = attempt(t, '10.0.0.1')
+  Object.assign(socket, { connecting: true })
+  clock.advance(600)
+  t.match(outcomes, [/connection timed out after 600 ms/])
+})

@@ -41,6 +41,17 @@ async function member(t: Test, peer: string, setup: Setup = {}): Promise<Member 
   return { peer, address: `127.0.0.1:${peerListener.port}`, transport, seen }
 }
 
+t.test('a failed dial is explained until there is a link, which either end may dial', async (t) => {
+  const [closed] = await freePorts(1)
+  const [a, b] = [await member(t, A), await member(t, B)]
+  a.transport.peers([{ peer: B, address: `127.0.0.1:${closed}` }])
+  await until(() => a.transport.dialError(B) !== undefined)
+  t.equal(a.transport.dialError(B), `127.0.0.1:${closed} (connect ECONNREFUSED 127.0.0.1:${closed})`)
+  b.transport.peers([a])
+  await until(() => a.transport.isLinked(B))
+  t.equal(a.transport.dialError(B), undefined)
+})
+
 t.test('adjacent versions negotiate a common format, and others are rejected with a reason', async (t) => {
   const old = await member(t, A, { versions: { min: 1, max: 1 } })
   const next = await member(t, B, { versions: { min: 1, max: 2 } })
@@ -109,6 +120,7 @@ t.test('raising the minimum format closes links to older peers, and rejects them
   t.notOk(next.transport.isLinked(A))
   t.match(old.transport.rejection, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
   t.equal(other.transport.rejection, null)
+  t.match(old.transport.dialError(B), /^127.0.0.1:\d+ \(rejected: n2@d2 speaks formats/)
   t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'link down is reported once')
   t.ok(old.transport.isLinked('n3@d3'), 'links between the other peers are unaffected')
 })

@@ -73,11 +73,18 @@ function* availability({ leader, members, etcd }: Cluster, activity: Activity | 
   if (problem && !activity?.problems.some(({ code, detail }) => code.startsWith('ETCD_') && detail.includes(problem)))
     yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(problem), runbook: 'etcd-down' }
   const atRisk = votes && leader !== null && live === quorum
-  if (unreachable.length > 0) {
-    const advice = atRisk ? 'One more failure loses the quorum.' : 'Check the process and the network between members.'
+  // A member at the other end of a broken link is running, and that problem has its own finding.
+  const isExplained = ({ id }: Member): boolean =>
+    activity?.problems.some(({ between }) => between?.includes(id) && between.includes(activity.member)) === true
+  const down = unreachable.filter((member) => !isExplained(member))
+  if (down.length > 0) {
+    const advice = [
+      atRisk ? 'One more failure loses the quorum.' : 'Check the process and the network between members.',
+      ...down.flatMap(({ id, dialError }) => (dialError ? [`This member dials ${id} at ${dialError}.`] : [])),
+    ].join(' ')
     const runbook = votes ? 'voter-unreachable' : 'member-down'
-    yield { tone: 'warn', summary: `${are(unreachable)} unreachable.`, advice, runbook }
-  } else if (atRisk) {
+    yield { tone: 'warn', summary: `${are(down)} unreachable.`, advice, runbook }
+  } else if (atRisk && unreachable.length === 0) {
     yield {
       tone: 'warn',
       summary: 'One failure loses the quorum.',
@@ -133,7 +140,8 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
   // A frozen member keeps its connections open, so a follower may still regard it as reachable.
   const silent = cluster.members.filter(({ id, reached }) => reached === true && !members.includes(id))
   if (silent.length > 0) {
-    const advice = 'The cause may be a stalled process or an older version. The charts are incomplete.'
+    const advice =
+      'The cause may be a stalled process, a peer port that this member cannot dial, or an older version. The charts are incomplete.'
     yield {
       tone: 'warn',
       summary: `${are(silent)} connected, but not reporting.`,

@@ -35,6 +35,9 @@ export const status = command({
       ['last backup', backupSummary(body)],
       ['engine', body.engine ?? 'raft'],
       ...(body.etcd === undefined ? [] : etcdSummary(body.etcd, problems)),
+      ...body.members.flatMap(({ id, dialError }) =>
+        dialError ? [['no link to', `${id} at ${dialError}`] as const] : [],
+      ),
     ] as const
     if (settings.json) io.out(`${JSON.stringify({ ...body, problems })}\n`)
     else io.out(`${formatPairs(summary, io.color)}\n${membersTable(body, io.color)}${formatProblems(problems)}`)

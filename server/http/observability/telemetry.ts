@@ -9,12 +9,14 @@ import type { TakeCounts, TotalsReport, WaitingRow } from '../../intake/index.js
 import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
 import { Histogram, registerHistograms } from './histogram.js'
 import { type JobMetrics, registerJobMetrics } from './job-metrics.js'
+import type { LinkMetric } from './peer-links.js'
 import type { PoolMetrics } from './pool-metrics.js'
 
 /** Values that are read for one scrape, and are not plain gauges. */
 export interface ClusterMetrics {
   readonly engine: 'raft' | 'etcd'
   readonly leaderChanges: number
+  readonly links: readonly LinkMetric[]
   readonly jobs: JobMetrics
   readonly pools: readonly PoolMetrics[]
   readonly waiting: readonly WaitingRow[]
@@ -336,6 +338,12 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
     help: 'Leader changes seen since process start',
     registers,
   })
+  const linkUp = new Gauge({
+    name: 'leasehold_peer_link_up',
+    help: '1 if this member has a link to the peer, otherwise 0; if both ends report 0, they run but cannot reach each other',
+    labelNames: ['peer', 'link'],
+    registers,
+  })
   const poolWorkers = new Gauge({
     name: 'leasehold_pool_workers',
     help: 'Workers in a pool, by state; pools that are not reported by name are summed as pool="(other)"',
@@ -366,12 +374,13 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
     registerTakes(registry, 'shadowDenied', 'shadow_denied', 'Takes admitted only because of shadow mode'),
   ]
   const setJobs = registerJobMetrics(registry)
-  return ({ engine, leaderChanges, jobs, pools, waiting, takes: totals }) => {
+  return ({ engine, leaderChanges, links, jobs, pools, waiting, takes: totals }) => {
     setJobs(jobs)
     for (const setTakes of takeSetters) setTakes(totals)
     engineInfo.set({ engine }, 1)
-    for (const metric of [changes, poolWorkers, poolFrozen, waitingTakes, longestWait]) metric.reset()
+    for (const metric of [changes, linkUp, poolWorkers, poolFrozen, waitingTakes, longestWait]) metric.reset()
     changes.inc(leaderChanges)
+    for (const { peer, link, up } of links) linkUp.set({ peer, link }, Number(up))
     for (const { pool, frozen, ...workers } of pools) {
       for (const [state, count] of Object.entries(workers)) poolWorkers.set({ pool, state }, count)
       poolFrozen.set({ pool }, frozen)

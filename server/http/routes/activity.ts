@@ -7,6 +7,7 @@ import { ACTIVITY, type ActivityQuery, type ActivityReport, type ActivitySeries,
 import type { GaugeName } from '../../ports/index.js'
 import type { App, Context } from '../context.js'
 import { etcdProblems } from '../observability/etcd-problems.js'
+import { linkProblems } from '../observability/peer-links.js'
 import {
   clusterProblems,
   frozenPoolProblems,
@@ -82,7 +83,8 @@ async function collect(context: Context, askPeers: AskPeers, window: ActivityWin
   const total = (rates: readonly number[]) => Math.round(100 * rates.reduce((sum, rate) => sum + rate)) / 100
   const backup = lastBackup(context)
   const backupAgeMs = backup === null || backup.takenAtMs === null ? null : backup.ageMs
-  const { pools } = context.replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax })
+  const { status, state } = context.replica
+  const { pools } = state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax })
   return {
     member: own.member,
     members: all.map(({ member }) => member),
@@ -91,6 +93,7 @@ async function collect(context: Context, askPeers: AskPeers, window: ActivityWin
     series: toSeries((kind) => own.series[kind].map((_, at) => total(all.map(({ series }) => series[kind][at]!)))),
     problems: [
       ...mergeProblems(all.flatMap(({ problems }) => problems)),
+      ...linkProblems(status, status.etcd === undefined ? state.configuration : null),
       ...clusterProblems(gaugesOf(context), backupAgeMs),
       ...nameProblems(all),
     ],

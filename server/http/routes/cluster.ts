@@ -210,6 +210,7 @@ function currentElection({ replica: { state, status }, clock }: Context): { atMs
 
 function membersBody(context: Context): Body<'Member'>[] {
   const { memberId, self, leader, appliedIndex, peerApplied, connectedPeers, peers } = context.replica.status
+  const { unreachedPeers } = context.replica.status
   const { configuration, members } = context.replica.state
   const known = new Map(peers.map((status) => [status.peer, status]))
   const peerIds = configuration === null ? [self] : Object.keys(configuration.addresses).sort()
@@ -217,6 +218,7 @@ function membersBody(context: Context): Body<'Member'>[] {
     const id = memberOf(peer)
     const voter = configuration === null || configuration.voters.includes(peer) || configuration.outgoing.includes(peer)
     const registered = members.find((member) => member.id === id)
+    const dialError = connectedPeers?.has(peer) ? undefined : unreachedPeers?.get(peer)
     return {
       id,
       role: leader === id && voter ? 'leader' : voter ? 'follower' : 'learner',
@@ -226,6 +228,7 @@ function membersBody(context: Context): Body<'Member'>[] {
       appliedIndex: peer === self ? appliedIndex : (peerApplied.get(peer) ?? known.get(peer)?.match ?? null),
       directoryId: peer.slice(id.length + 1),
       reached: peer === self ? true : (known.get(peer)?.active ?? connectedPeers?.has(peer) ?? null),
+      ...(dialError !== undefined && { dialError }),
       format: registered?.formatMax ?? null,
       holdsFormat: registered !== undefined && holdsFormat(registered),
     }

@@ -4,6 +4,7 @@ import { LIMITS } from '@leasehold/protocol'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
 import { jobMetrics } from '../observability/job-metrics.js'
+import { linkMetrics } from '../observability/peer-links.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
 import { takeMetrics, waitingMetrics } from '../observability/quota-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
@@ -69,7 +70,8 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
       const pools = poolMetrics(all, (name) => request.span.auth.may('pool:read', name))
       const quotas = quotaMetrics(context, (name) => request.span.auth.may('quota:read', name))
-      const text = await metrics.text({ engine, leaderChanges: status.leaderChanges ?? 0, jobs, pools, ...quotas })
+      const { leaderChanges = 0 } = status
+      const text = await metrics.text({ engine, leaderChanges, links: linkMetrics(status), jobs, pools, ...quotas })
       return reply.type(metrics.contentType).send(text)
     },
   )

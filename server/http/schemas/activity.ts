@@ -23,6 +23,9 @@ export const Activity = Type.Object({
       code: Type.String(),
       detail: Type.String(),
       member: Type.Optional(Type.String({ description: 'Absent if the problem concerns the whole cluster' })),
+      between: Type.Optional(
+        Type.Array(Type.String(), { description: 'For PEER_LINK_DOWN, the two members that cannot reach each other' }),
+      ),
     }),
   ),
 })

@@ -258,6 +258,11 @@ export const Member = Type.Object({
   appliedIndex: Nullable(Count('Last log entry applied; other members report it about once a second')),
   directoryId: Type.String({ description: 'ID of the data directory; it changes if the directory is wiped' }),
   reached: Nullable(Type.Boolean({ description: 'Whether the responding member has had recent contact with it' })),
+  dialError: Type.Optional(
+    Type.String({
+      description: 'If it has had no link to the responding member for 5 s: the address dialed, and the error',
+    }),
+  ),
   format: Nullable(Format('Newest data format that the member supports, or the one that it holds')),
   holdsFormat: Type.Boolean({ description: 'Whether the member was started with --hold-format' }),
 })

@@ -33,6 +33,7 @@ import { SpaceGuard } from '../disk/space-guard.js'
 import { DrawCoordinator } from '../draws/draw-coordinator.js'
 import { etcdRejection } from '../etcd-rejection.js'
 import { REPLICA_LIMITS } from '../limits.js'
+import { LinkMonitor } from '../membership/link-monitor.js'
 import { PeerHealth } from '../membership/peer-health.js'
 import { Reconfigurer } from '../membership/reconfigurer.js'
 import type { ReplicaDeps } from '../options.js'
@@ -68,6 +69,7 @@ export class Applier implements LogListener {
   readonly reconfigurer: Reconfigurer | null
   readonly spaceGuard: SpaceGuard
   readonly peerHealth = new PeerHealth()
+  readonly links: LinkMonitor
   readonly clocks: MemberClocks
   readonly draws: DrawCoordinator
   readonly #proposer: Proposer
@@ -106,6 +108,7 @@ export class Applier implements LogListener {
     this.#replies = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
     this.#checkpoint = new Checkpoint(deps.store, deps.log, deps.machine.current.tables, deps)
     this.#appliedIndex = deps.store.recovered.checkpointIndex
+    this.links = new LinkMonitor(deps.self, (peer) => deps.log.dialError(peer))
     this.clocks = new MemberClocks(deps.self, deps.clock, deps.telemetry)
     this.spaceGuard = new SpaceGuard(deps, this.peerHealth)
     this.#proposer = new Proposer(deps, this.spaceGuard, {
@@ -224,6 +227,7 @@ export class Applier implements LogListener {
   }
   onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
     if (change !== 'writable') this.peerHealth.setConnected(peer, change === 'up')
+    if (change === 'down') this.links.onLinkDown(peer)
     if (change === 'up') {
       this.clocks.onLinkUp(peer)
       // A member that has just started needs its peers' clocks for its first take.
@@ -263,12 +267,14 @@ export class Applier implements LogListener {
       budgetBytes: this.#deps.stateBytesMax ?? STATE_BUDGET.bytesMax,
       usageBudgetBytes: ownUsageBudgetBytes(this.#deps),
       wallMs: this.clocks.localMs,
+      links: this.links.report,
     }
     for (const peer of to === undefined ? peers.map(({ peer }) => peer) : [to]) log.send(peer, message)
   }
 
   #onHealth(from: PeerId, report: HealthReport): void {
     this.peerHealth.record(from, report, this.configuration)
+    this.links.onReport(from, report.links, this.#clock.monotonicMs())
     if (report.wallMs !== undefined) this.clocks.record(from, report.wallMs)
   }
 
