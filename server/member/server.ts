@@ -368,7 +368,7 @@ const urlOf = ({ tls }: ServerConfig, address: Address): string =>
   `${tls === undefined ? 'http' : 'https'}://${formatAddress(address)}`
 
 /** The URL that clients should use, or '' if it is unknown because the member listens on a wildcard address. */
-function advertisedUrl(config: ServerConfig, listening: Address): string {
+export function advertisedUrl(config: ServerConfig, listening: Address): string {
   if (config.advertise !== undefined) return config.advertise
   return isWildcard(listening) ? '' : urlOf(config, listening)
 }

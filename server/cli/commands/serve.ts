@@ -240,10 +240,10 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
 
 /** Standard output has the results, so the log goes to standard error. */
 async function dryRun(settings: ServeSettings, io: Io): Promise<void> {
-  const { checkImport } = await import('./import-dry-run.js')
+  const { checkImport } = await import('./import-dry-run/dry-run.js')
   const telemetry = await createTelemetry({ ...settings, 'log-level': 'warn' }, { ...io, out: io.err })
   const config = await toServerConfig(settings, telemetry, (error) => fail(error, telemetry, io))
-  await checkImport(config, io)
+  await checkImport(serve, settings, config, io)
 }
 
 async function toServerConfig(

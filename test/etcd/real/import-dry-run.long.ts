@@ -14,6 +14,7 @@ const ALL_OK = {
   certificates: 'ok',
   server: 'ok',
   directory: 'ok',
+  settings: 'ok',
   clients: 'ok',
   'peer port': 'ok',
   etcd: 'ok',
@@ -49,7 +50,11 @@ t.test('a dry run', WITH_ETCD, async (t) => {
   const [unused] = await freePorts(1)
 
   await dryRun([], {}, /n1 is the only member of cluster \w+\n.*without --dry-run/s)
-  await dryRun(['--data', cluster.data('other')], { directory: 'FAILED' }, /no server is running on .*other/)
+  await dryRun(
+    ['--data', cluster.data('other')],
+    { directory: 'FAILED', settings: 'skipped' },
+    /no server is running on .*other/,
+  )
   await dryRun(['--name', 'n2'], { server: 'FAILED' }, /has n1, but not n2/)
   await dryRun(
     [],
@@ -63,7 +68,11 @@ t.test('a dry run', WITH_ETCD, async (t) => {
   cluster.startAlone('crashed')
   await cluster.settled('crashed')
   await cluster.kill('crashed', 'SIGKILL')
-  await dryRun(['--data', cluster.data('crashed')], { directory: 'FAILED' }, /does not belong to the server/)
+  await dryRun(
+    ['--data', cluster.data('crashed')],
+    { directory: 'FAILED', settings: 'skipped' },
+    /does not belong to the server/,
+  )
   if (process.getuid?.() === 0) {
     chownSync(join(cluster.data('n1'), 'owner'), 1, 0)
     await dryRun([], { directory: 'warning' }, /belongs to user 1,/)
@@ -87,7 +96,7 @@ t.test('a dry run', WITH_ETCD, async (t) => {
       '--tls-key',
       missing,
     ],
-    { certificates: 'FAILED', clients: 'FAILED' },
+    { certificates: 'FAILED', settings: 'warning', clients: 'FAILED' },
     /serves no requests until authentication is enabled/,
     { LEASEHOLD_URL: cluster.url('n1') },
   )

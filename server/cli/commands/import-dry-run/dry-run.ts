@@ -6,27 +6,39 @@ import { lookup } from 'node:dns/promises'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ETCD_IMPORT_FORMAT } from '@leasehold/protocol'
-import { checkPrefix, checkSpace, type EtcdSession, mib } from '../../etcd/index.js'
-import { awaitedInitializer } from '../../member/auth-config.js'
-import { openCommandSession } from '../../member/etcd-session.js'
-import { checkCredentialFiles, checkPeerPort, type ServerConfig } from '../../member/server.js'
-import { formatAddress, isLoopback, isWildcard, parseAddress } from '../../peers/index.js'
-import { IDENTITY_FILE, OWNER_FILE } from '../../storage/index.js'
-import type { Body } from '../api/bodies.js'
-import type { HttpClient } from '../api/http-client.js'
-import { type clientFlags, connect } from '../flags/client.js'
-import { CliError, EXIT, type Io, type Settings } from '../framework/command.js'
-import { resolveSettings } from '../framework/settings.js'
-import { printable } from '../io/output.js'
-import { STOP_SIGNALS } from '../run/outcome.js'
-import { signalExitCode } from '../run/start-command.js'
-import type { ClusterBody } from './cluster.js'
-import { status } from './status.js'
+import { checkPrefix, checkSpace, type EtcdSession, mib } from '../../../etcd/index.js'
+import { awaitedInitializer } from '../../../member/auth-config.js'
+import { openCommandSession } from '../../../member/etcd-session.js'
+import { checkCredentialFiles, checkPeerPort, type ServerConfig } from '../../../member/server.js'
+import { formatAddress, isLoopback, isWildcard, parseAddress } from '../../../peers/index.js'
+import { IDENTITY_FILE, OWNER_FILE } from '../../../storage/index.js'
+import type { Body } from '../../api/bodies.js'
+import type { HttpClient } from '../../api/http-client.js'
+import type { ClientTls } from '../../api/tls.js'
+import { type clientFlags, connect } from '../../flags/client.js'
+import { CliError, type Command, EXIT, type Io, type Settings } from '../../framework/command.js'
+import { resolveSettings } from '../../framework/settings.js'
+import { parseUrls } from '../../framework/value-parsers.js'
+import { printable } from '../../io/output.js'
+import { STOP_SIGNALS } from '../../run/outcome.js'
+import { signalExitCode } from '../../run/start-command.js'
+import type { ClusterBody } from '../cluster.js'
+import { status } from '../status.js'
+import { type Change, changedSettings } from './changed-settings.js'
+import { addressLockouts, type Lockout, roleLockouts, tlsLockouts } from './lockouts.js'
+import { readRunningSettings, type ServeInvocation } from './running-settings.js'
 
 /** The errors that an operator can resolve. Any other is a bug. */
 const EXPECTED_ERRORS = ['CliError', 'TlsFileError', 'ListenError', 'EtcdClusterError']
 
 type Finding = readonly [verdict: 'ok' | 'warning' | 'skipped' | 'FAILED', detail: string]
+
+/** The running server, and how to reach it. */
+interface Connection {
+  readonly http: HttpClient
+  readonly url: string
+  readonly tls: ClientTls
+}
 
 /** How long the server may take to send its metrics. */
 const METRICS_MS = 10_000
@@ -34,19 +46,28 @@ const METRICS_MS = 10_000
 const CONNECT_HELP =
   'A dry run reaches the running server with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE'
 
-/** Prints a line for each check. Throws CliError if any fails. */
-export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
-  let failures = 0
+/** Prints a line for each finding. `settings` are those of `serve` that led to `config`. Throws CliError if a check fails. */
+export async function checkImport(
+  serve: Command,
+  settings: ServeInvocation['settings'],
+  config: ServerConfig,
+  io: Io,
+): Promise<void> {
+  const counts = { ok: 0, warning: 0, skipped: 0, FAILED: 0 }
+  const report = async (name: string, [verdict, detail]: Finding): Promise<void> => {
+    await io.out(`${verdict.padEnd(9)}${name.padEnd(14)}${printable(detail)}\n`)
+    counts[verdict]++
+  }
   const check = async (name: string, run: () => Promise<Finding>): Promise<boolean> => {
-    const [verdict, detail] = await run().catch((error: Error): Finding => {
+    const finding = await run().catch((error: Error): Finding => {
       if (!EXPECTED_ERRORS.includes(error.name)) throw error
       return ['FAILED', error.message]
     })
-    await io.out(`${verdict.padEnd(9)}${name.padEnd(14)}${printable(detail)}\n`)
-    if (verdict === 'FAILED') failures++
-    return verdict === 'ok' || verdict === 'warning'
+    await report(name, finding)
+    return finding[0] === 'ok' || finding[0] === 'warning'
   }
-  const { http, url } = connectToServer(config, io)
+  const connection = connectToServer(config, io)
+  const { http, url } = connection
   const found: { cluster?: ClusterBody; session?: EtcdSession } = {}
   // The timers of the session with etcd do not keep the process alive.
   const keepAlive = setInterval(() => {}, 1_000)
@@ -54,7 +75,7 @@ export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
   const exitNow = (signal: NodeJS.Signals): never => process.exit(signalExitCode(signal))
   for (const signal of STOP_SIGNALS) process.on(signal, exitNow)
   try {
-    await check('certificates', async () => {
+    const hasFiles = await check('certificates', async () => {
       await checkCredentialFiles(config)
       return ['ok', 'all certificate, key and password files in the settings are usable']
     })
@@ -63,10 +84,23 @@ export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
       return checkServer(config, found.cluster, url)
     })
     const { cluster } = found
-    await check('directory', () => checkDirectory(config, cluster, url))
+    const hasDirectory = await check('directory', () => checkDirectory(config, cluster, url))
+    const changes = hasDirectory ? await compareSettings(serve, settings, config) : null
+    for (const finding of settingsFindings(changes)) await report('settings', finding)
     await check('clients', async () => {
       if (cluster === undefined) return ['skipped', 'this check needs the running server']
-      return checkClients(config, http)
+      const { access } = (await http.request<Body<'WhoAmI'>>({ method: 'GET', path: '/v1/access/whoami' })).body
+      const published = cluster.members.find(({ id }) => id === config.memberId)?.url ?? null
+      const lockouts = [
+        ...(access === 'on' ? await checkRoles(config, http) : []),
+        ...addressLockouts(published, config),
+        ...(hasFiles ? await tlsLockouts(new URL(parseUrls(url)[0]!), connection.tls, config.tls) : []),
+      ].filter(({ flags }) => !Array.isArray(changes) || changes.some(({ name }) => flags.includes(name)))
+      const findings = lockouts.map(({ text }): Finding => ['warning', text])
+      const authentication = checkAuthentication(config, access)
+      if (findings.length === 0 || authentication[0] !== 'ok') findings.push(authentication)
+      for (const finding of findings.slice(0, -1)) await report('clients', finding)
+      return findings.at(-1)!
     })
     await check('peer port', () => checkPort(config, cluster))
     const isUsable = await check('etcd', async () => {
@@ -84,17 +118,20 @@ export async function checkImport(config: ServerConfig, io: Io): Promise<void> {
     clearInterval(keepAlive)
     for (const signal of STOP_SIGNALS) process.off(signal, exitNow)
   }
+  const { FAILED: failures, warning: warnings } = counts
   if (failures > 0)
     throw new CliError(EXIT.rejected, `do not import yet: fix the ${failures === 1 ? 'problem' : 'problems'} above`)
+  if (warnings > 0) await io.out('Resolve each warning above, unless you intend what it describes.\n')
   await io.out('To import, stop the server, and start it with these settings, without --dry-run.\n')
 }
 
 /** Uses the variables that other commands read. Without LEASEHOLD_URL, the server is expected where it will serve. */
-function connectToServer({ address, advertise, tls }: ServerConfig, io: Io): { http: HttpClient; url: string } {
+function connectToServer({ address, advertise, tls }: ServerConfig, io: Io): Connection {
   const local = formatAddress(isWildcard(address) ? { ...address, host: 'localhost' } : address)
   const url = io.env.LEASEHOLD_URL || advertise || `${tls === undefined ? 'http' : 'https'}://${local}`
-  const { settings } = resolveSettings(status, ['--url', url], io.env)
-  return { http: connect(settings as Settings<typeof clientFlags>, io), url }
+  const client = resolveSettings(status, ['--url', url], io.env).settings as Settings<typeof clientFlags>
+  const { ca, cert, 'cert-key': key, 'tls-server-name': servername } = client
+  return { http: connect(client, io), url, tls: { ca, cert, key, servername } }
 }
 
 async function readCluster(http: HttpClient): Promise<ClusterBody> {
@@ -127,10 +164,38 @@ async function checkDirectory(
   }
 }
 
+/** Returns the differences from the running server's settings, or why those are unknown. */
+async function compareSettings(
+  serve: Command,
+  settings: ServeInvocation['settings'],
+  { dataPath }: ServerConfig,
+): Promise<Change[] | string> {
+  const running = await readRunningSettings(serve, dataPath)
+  return typeof running === 'string' ? running : changedSettings(serve.flags, running, { settings, cwd: process.cwd() })
+}
+
+/** A difference is only a warning, because the operator may intend it. */
+function settingsFindings(changes: readonly Change[] | string | null): Finding[] {
+  if (changes === null) return [['skipped', "this check needs the server's directory"]]
+  if (typeof changes === 'string')
+    return [
+      ['warning', `cannot read the running server's settings (${changes}): check that the new ones keep them all`],
+    ]
+  if (changes.length === 0) return [['ok', "the new settings keep the running server's"]]
+  return changes.map(({ text }) => ['warning', text])
+}
+
+/** The other checks need only `cluster:read`, so a credential that cannot list the roles does not fail the dry run. */
+async function checkRoles(config: ServerConfig, http: HttpClient): Promise<Lockout[]> {
+  const { status, body } = await http.request<Body<'Roles'>>({ method: 'GET', path: '/v1/access/roles', expect: [403] })
+  if (status !== 403) return roleLockouts(body.roles, config)
+  const text = 'cannot check the roles of client certificates and JWTs: use a credential with access:manage'
+  return [{ flags: ['tls-ca', 'jwt-keys', 'jwt-groups-claim', 'jwt-issuers'], text }]
+}
+
 /** The new settings may demand authentication of a server that has none. */
-async function checkClients(config: ServerConfig, http: HttpClient): Promise<Finding> {
-  const { body } = await http.request<Body<'WhoAmI'>>({ method: 'GET', path: '/v1/access/whoami' })
-  if (body.access === 'on') return ['ok', 'authentication stays enabled']
+function checkAuthentication(config: ServerConfig, access: Body<'WhoAmI'>['access']): Finding {
+  if (access === 'on') return ['ok', 'authentication stays enabled']
   const awaited = awaitedInitializer(config)
   if (awaited === undefined) return ['ok', 'authentication stays disabled']
   const help = 'first run "leasehold access init", and give the clients API keys'
