@@ -4,7 +4,7 @@
  */
 import { X509Certificate } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { basename, dirname } from 'node:path'
 import { newKey } from '../../../access/keys.js'
 import { CertificateAuthority } from '../../../tls/certificate-authority.js'
 import { CliError, EXIT } from '../../framework/command.js'
@@ -13,18 +13,25 @@ import type { SecretFiles } from './plan.js'
 const DAY_MS = 86_400_000
 const VALIDITY_MS = 365 * DAY_MS
 const RENEW_MS = 30 * DAY_MS
+const CA_NAME = 'leasehold dev'
 
-/** Creates missing files, and replaces certificates that expire soon. Throws CliError. */
+/** Creates missing files, and replaces its own certificates if they expire soon. Throws CliError. */
 export function ensureSecrets(files: SecretFiles, members: readonly string[]): void {
   const write = (path: string, text: string) => writeFileSync(path, text, { mode: 0o600, flush: true })
   try {
     mkdirSync(dirname(files.ca), { recursive: true, mode: 0o700 })
     if (!existsSync(files.admin)) write(files.admin, `${newKey()}\n`)
-    if (Object.values(files).every(existsSync) && expiryMs(files.ca) > Date.now() + RENEW_MS) return
+    const missing = Object.values(files).find((path) => !existsSync(path))
+    const foreign = [files.ca, files.cert, files.clientCert].find(isForeign)
+    if (missing === undefined && (foreign !== undefined || expiryMs(files.ca) > Date.now() + RENEW_MS)) return
+    if (foreign !== undefined)
+      throw new Error(
+        `"dev" did not create ${basename(foreign)}, and will not replace it: add ${basename(missing!)}, or use another --data`,
+      )
     // The CA file is removed first and written last, so an interrupted run is redone from scratch.
     rmSync(files.ca, { force: true })
     const toMs = Date.now() + VALIDITY_MS
-    const authority = new CertificateAuthority('leasehold dev', { toMs })
+    const authority = new CertificateAuthority(CA_NAME, { toMs })
     const server = authority.issue('members', { names: [...members, 'localhost'], toMs })
     const client = authority.issue('client', { uses: ['client'], toMs })
     write(files.cert, server.cert)
@@ -34,6 +41,15 @@ export function ensureSecrets(files: SecretFiles, members: readonly string[]): v
     write(files.ca, authority.cert)
   } catch (error) {
     throw new CliError(EXIT.rejected, `${dirname(files.ca)}: ${(error as Error).message}`)
+  }
+}
+
+/** Whether the file has a certificate of another CA. One that is missing or was left incomplete has none. */
+function isForeign(path: string): boolean {
+  try {
+    return new X509Certificate(readFileSync(path)).issuer !== `CN=${CA_NAME}`
+  } catch {
+    return false
   }
 }
 
