@@ -9,7 +9,8 @@ const SET_UP = `
   (
     umask 077
     newkey='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
-    openssl req -x509 $newkey -days 3650 -subj /CN=leasehold -keyout ca.key -out ca.crt
+    openssl req -x509 $newkey -days 3650 -subj /CN=leasehold -keyout ca.key -out ca.crt \\
+      -addext keyUsage=critical,keyCertSign,cRLSign
     openssl rand -hex 32 > admin.key
     mkdir /etc/leasehold && cp ca.crt admin.key /etc/leasehold
     openssl req -x509 $newkey -days 365 -subj /CN=n1 -CA ca.crt -CAkey ca.key \\
@@ -20,7 +21,7 @@ const SET_UP = `
   cp leasehold.env /etc/leasehold
   useradd --system leasehold
   chown -R :leasehold /etc/leasehold && chmod -R g+rX /etc/leasehold
-  cp *.service *.timer /etc/systemd/system
+  cp -n *.service *.timer /etc/systemd/system
   systemctl enable --now --no-block leasehold`
 
 export async function systemdTests(t: Test, guest: Guest): Promise<void> {

@@ -136,8 +136,8 @@ export const MOVE_ETCD: Recovery = {
         replacing(/snapshot save/, (save) => [save, 'leasehold lease acquire late']),
       ),
     ],
-    'no snapshot is taken': ['stops', without(/save etcd.snapshot/)],
-    'the new etcd is empty': ['stops', without(/restore etcd.snapshot/)],
+    'no snapshot is taken': ['stops', without(/save \$saved/)],
+    'the new etcd is empty': ['stops', without(/restore \$saved/)],
     'the shared settings keep the old etcd': ['resumes', both(without(/^sed .*leasehold.env/), impatiently)],
     'a member is not started': ['resumes', both(without(/^start n2/), impatiently), `start n1 ${FIRST}`],
     'the move is not confirmed': [

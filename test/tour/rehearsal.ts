@@ -88,7 +88,9 @@ export class Rehearsal {
     for (const step of steps) {
       if (step.kind === 'run') await this.run(step.text)
       else if (step.kind === 'file')
-        writeFileSync(join(this.#workspace.folder, step.name), `${this.#workspace.adapt(step.text)}\n`)
+        writeFileSync(join(this.#workspace.folder, step.name), `${this.#workspace.adapt(step.text)}\n`, {
+          flag: step.appends ? 'a' : 'w',
+        })
     }
   }
 

@@ -18,6 +18,7 @@
  * | `LANG excerpt` | parts of a file in deploy/gateways/. Not run here; quota-guides.long.ts compares them         |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
+ * | `LANG NAME.EXT appended` | added to the end of that file                                               |
  * | `text`         | the output of the previous block                                                              |
  * | `text partial` | some lines of the output of the previous block                                                |
  * | `text syntax`  | not an example: usage, a formula or a data layout                                             |
@@ -28,7 +29,7 @@ import { type Block, blocksOf } from './blocks.js'
 export type Step = Block &
   (
     | { readonly kind: 'run' | 'serve' | 'service' | 'clone' | 'kubernetes' | 'output' | 'partial-output' }
-    | { readonly kind: 'file'; readonly name: string }
+    | { readonly kind: 'file'; readonly name: string; readonly appends?: boolean }
   )
 
 const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map([
@@ -63,9 +64,11 @@ function stepOf(block: Block): Step | null {
   const fence = `${block.language} ${block.note}`.trim()
   const kind = KINDS.get(fence)
   if (kind !== undefined) return kind === null ? null : { ...block, kind }
-  const name = (fence === 'js' ? /^\/\/ (\S+\.[cm]js)\n/.exec(block.text) : /^(\S+\.\w+)$/.exec(block.note))?.[1]
+  const name = (
+    fence === 'js' ? /^\/\/ (\S+\.[cm]js)\n/.exec(block.text) : /^(\S+\.\w+)(?: appended)?$/.exec(block.note)
+  )?.[1]
   if (name === undefined) throw new Error(`line ${block.line}: cannot test a "${fence}" block; see test/tour/steps.ts`)
-  return { ...block, kind: 'file', name }
+  return { ...block, kind: 'file', name, appends: block.note.endsWith(' appended') }
 }
 
 function checkCloneCommands({ text, line }: Step, scripts: readonly string[]): void {

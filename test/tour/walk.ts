@@ -119,7 +119,10 @@ async function startService(t: Test, text: string, port: number, cwd: string, en
 /** Returns the reason to skip a page whose examples need a program that is missing, or false if they can run. */
 export function missingProgram(steps: readonly Step[]): string | false {
   if (steps.some(({ text }) => /\s--etcd\b/.test(text)) && etcdMissing()) return etcdMissing()
-  if (!steps.some(({ text }) => /\bopenssl /.test(text))) return false
+  return steps.some(({ text }) => /\bopenssl /.test(text)) && opensslMissing()
+}
+
+export function opensslMissing(): string | false {
   const { stdout } = spawnSync('openssl', ['version'], { encoding: 'utf8' })
   return /^OpenSSL ([3-9]|\d\d)\./.test(stdout ?? '') ? false : 'needs OpenSSL 3'
 }
@@ -194,7 +197,7 @@ export async function walk(t: Test, page: string, steps: readonly Step[]): Promi
   for (const step of steps) {
     const at = `${page}:${step.line}`
     const text = adapt(servicePort === undefined ? step.text : adaptService(step.text, servicePort))
-    if (step.kind === 'file') writeFileSync(join(folder, step.name), `${text}\n`)
+    if (step.kind === 'file') writeFileSync(join(folder, step.name), `${text}\n`, { flag: step.appends ? 'a' : 'w' })
     else if (step.kind === 'output') t.equal(normalize(printed()), normalize(text), `${at} is the output`)
     else if (step.kind === 'partial-output') {
       const output = normalize(printed()).split('\n')
