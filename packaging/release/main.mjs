@@ -9,11 +9,16 @@ import { addressesFrom } from './addresses.mjs'
 import { buildChart, buildNpmPackage, buildPythonPackages } from './packages.mjs'
 import { missingPrerequisites } from './prerequisites.mjs'
 import { interruption, run } from './programs.mjs'
+import { pypiNameFrom, SOURCE_NAME } from './python-name.mjs'
 import { buildServerArchive } from './server-archive.mjs'
 
 /**
- * Both folders are temporary. Finished files go into `output`.
- * @typedef {import('./addresses.mjs').Addresses & { version: string, scratch: string, output: string }} Release
+ * @typedef {object} Build
+ * @property {string} version
+ * @property {string | undefined} [pypiName] The Python distribution's name, if it is for PyPI.
+ * @property {string} scratch A temporary folder.
+ * @property {string} output A temporary folder for the finished files.
+ * @typedef {import('./addresses.mjs').Addresses & Build} Release
  */
 
 const DESTINATION = join(ROOT, 'release')
@@ -42,7 +47,8 @@ async function build(release) {
   const npmPackage = await buildNpmPackage(release, '.')
   announce('packing @leasehold/client; checking it with publint and npm publish --dry-run')
   await buildNpmPackage(release, 'client')
-  announce('building the Python wheel and source archive; checking them with twine')
+  const pythonName = release.pypiName ?? `${SOURCE_NAME}, which is not for PyPI`
+  announce(`building the Python wheel and source archive as ${pythonName}; checking them with twine`)
   await buildPythonPackages(release)
   announce(`packing the chart, with ${release.image ?? 'no default image'}`)
   await buildChart(release)
@@ -70,7 +76,8 @@ const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
 process.once('exit', () => remove(scratch))
 try {
   const output = join(scratch, 'output')
-  await build({ ...addressesFrom(process.env), version: manifestOf('.').version, scratch, output })
+  const { version } = manifestOf('.')
+  await build({ ...addressesFrom(process.env), pypiName: pypiNameFrom(process.env), version, scratch, output })
   writeChecksums(output)
   cpSync(output, DESTINATION, { recursive: true })
   announce('every check passed, and nothing was published')

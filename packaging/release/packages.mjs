@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { manifestOf, ROOT } from '../workspaces.mjs'
 import { withAbsoluteLinks } from './addresses.mjs'
 import { createArchive, run } from './programs.mjs'
+import { pythonFiles, SOURCE_NAME } from './python-name.mjs'
 
 /** @import { Release } from './main.mjs' */
 
@@ -48,20 +49,35 @@ export async function buildNpmPackage({ version, repository, scratch, output }, 
   return copy
 }
 
-/** @param {Release} release */
-export async function buildPythonPackages({ version, repository, scratch, output }) {
+/**
+ * Returns a copy of the Python project with the release's name and addresses.
+ * @param {Release} release
+ */
+export function copyPythonProject({ version, repository, pypiName, scratch }) {
   const copy = join(scratch, 'python')
   for (const path of ['LICENSE', 'README.md', 'pyproject.toml', 'src/leasehold'])
     cpSync(join(ROOT, 'python', path), join(copy, path), { recursive: true })
+  if (pypiName !== undefined) {
+    edit(join(copy, 'pyproject.toml'), (text) => text.replace(`\nname = "${SOURCE_NAME}"`, `\nname = "${pypiName}"`))
+    const [before, after] = [pythonFiles(SOURCE_NAME, version), pythonFiles(pypiName, version)]
+    edit(join(copy, 'README.md'), (text) => text.replaceAll(before.wheel, after.wheel))
+  }
   if (repository !== undefined) {
     appendFileSync(join(copy, 'pyproject.toml'), `\n[project.urls]\nRepository = ${JSON.stringify(repository)}\n`)
     edit(join(copy, 'README.md'), (text) => withAbsoluteLinks(text, { repository, version, folder: 'python' }))
   }
+  return copy
+}
+
+/** @param {Release} release */
+export async function buildPythonPackages(release) {
+  const { version, pypiName, scratch, output } = release
+  const copy = copyPythonProject(release)
   const python = join(scratch, 'venv/bin/python')
   await run(scratch, 'python3', '-m', 'venv', 'venv')
   await run(scratch, python, '-m', 'pip', 'install', '--no-compile', ...PYTHON_TOOLS)
   await run(copy, python, '-m', 'build', '--no-isolation', '--outdir', output)
-  const files = [`leasehold-${version}-py3-none-any.whl`, `leasehold-${version}.tar.gz`]
+  const files = Object.values(pythonFiles(pypiName ?? SOURCE_NAME, version))
   await run(output, python, '-m', 'twine', 'check', '--strict', ...files)
 }
 

@@ -17,8 +17,8 @@ const REPOSITORY = 'https://example.com/Owner/Name'
 const FILES = {
   npm: `leasehold-${version}.tgz`,
   client: `leasehold-client-${version}.tgz`,
-  wheel: `leasehold-${version}-py3-none-any.whl`,
-  source: `leasehold-${version}.tar.gz`,
+  wheel: `some_name-${version}-py3-none-any.whl`,
+  source: `some_name-${version}.tar.gz`,
   chart: `leasehold-chart-${version}.tgz`,
   server: `${SERVER}.tar.gz`,
 }
@@ -36,6 +36,7 @@ t.test('npm run release', { skip, timeout: 900_000 }, async (t) => {
     'GITHUB_SERVER_URL=https://example.com',
     'GITHUB_REPOSITORY=Owner/Name',
     'RELEASE_IMAGE=example.com/Owner/Name',
+    'PYPI_NAME=Some-Name',
   ]
   const release = () => run(clone, 'env', ...variables, 'npm', 'run', 'release')
   await run(await repository(), 'git', 'clone', '.', clone)
@@ -83,7 +84,9 @@ t.test('npm run release', { skip, timeout: 900_000 }, async (t) => {
 with leasehold.Client("${url}").lease("job", ttl=60, wait=60) as lease: print(leasehold.__version__, lease.token)`
       t.equal(await run(folder, 'python3', '-c', program), `${version} 1\n`)
       t.ok(existsSync(join(folder, 'leasehold/py.typed')))
-      const metadata = readFileSync(join(folder, `leasehold-${version}.dist-info/METADATA`), 'utf8')
+      const metadata = readFileSync(join(folder, `some_name-${version}.dist-info/METADATA`), 'utf8')
+      t.match(metadata, /^Name: Some-Name$/m)
+      t.match(metadata, containing(`pip install ./${FILES.wheel}\n`))
       t.match(metadata, containing(`Project-URL: Repository, ${REPOSITORY}\n`))
       t.match(metadata, containing(`](${REPOSITORY}/blob/v${version}/docs/`))
     })

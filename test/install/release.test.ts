@@ -3,13 +3,16 @@ import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse } from 'yaml'
+import { reportOf } from '#packaging/publish/report.mjs'
 import { addressesFrom, withAbsoluteLinks } from '#packaging/release/addresses.mjs'
-import { buildChart } from '#packaging/release/packages.mjs'
+import { buildChart, copyPythonProject } from '#packaging/release/packages.mjs'
 import { missingPrerequisites } from '#packaging/release/prerequisites.mjs'
 import { run } from '#packaging/release/programs.mjs'
+import { pypiNameFrom, pythonFiles } from '#packaging/release/python-name.mjs'
 import { manifestOf, ROOT } from '#packaging/workspaces.mjs'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
-import t from '#tap'
+import t, { containing } from '#tap'
+import { readTree } from '../tidy/tree.js'
 
 const repository = 'https://example.com/Owner/Name'
 const image = 'example.com:5000/owner/name'
@@ -22,6 +25,36 @@ t.test('addresses come only from the environment', async (t) => {
   t.throws(() => addressesFrom({ GITHUB_REPOSITORY: 'Owner/Name' }), /GITHUB_SERVER_URL/)
   for (const RELEASE_IMAGE of ['/owner/name', `${image}:1`, `oci://${image}`])
     t.throws(() => addressesFrom({ RELEASE_IMAGE }), /RELEASE_IMAGE must be/)
+})
+
+t.test("the name for PyPI is valid, and is not the unrelated project's", async (t) => {
+  for (const env of [{}, { PYPI_NAME: '' }]) t.equal(pypiNameFrom(env), undefined)
+  for (const PYPI_NAME of ['leasehold-client', 'Py.Leasehold_2', 'x']) t.equal(pypiNameFrom({ PYPI_NAME }), PYPI_NAME)
+  for (const PYPI_NAME of ['leasehold', 'LeaseHold', 'lease-hold', 'lease_.hold', '1easeh0id'])
+    t.throws(() => pypiNameFrom({ PYPI_NAME }), /an unrelated project/, PYPI_NAME)
+  for (const PYPI_NAME of [' ', 'leasehold ', 'name\n', '-a', 'a_', 'a"b', 'a[b]', 'ſ', 'a'.repeat(101)])
+    t.throws(() => pypiNameFrom({ PYPI_NAME }), /PYPI_NAME must be/, JSON.stringify(PYPI_NAME))
+  t.same(pythonFiles('Py.-Name', '1.2.3'), { wheel: 'py_name-1.2.3-py3-none-any.whl', source: 'py_name-1.2.3.tar.gz' })
+})
+
+t.test("the Python project's copy has the name for PyPI, also in its README", async (t) => {
+  const { version } = manifestOf('.')
+  const scratch = t.testdir()
+  const copy = (pypiName: string | undefined) => {
+    const folder = copyPythonProject({ version, repository: undefined, image, pypiName, scratch, output: scratch })
+    return ['pyproject.toml', 'README.md'].map((name) => readFileSync(join(folder, name), 'utf8'))
+  }
+  t.same(copy(undefined), [read('python/pyproject.toml'), read('python/README.md')])
+  const [project, readme] = copy('Some-Name')
+  t.match(project, containing('[project]\nname = "Some-Name"\n'))
+  t.same(readme?.match(/[\w.-]+\.whl/g), [`some_name-${version}-py3-none-any.whl`])
+})
+
+t.test("nothing suggests installing PyPI's leasehold", async (t) => {
+  const command = /(?<!not run `)\b(?:pip[3x]? install|(?:uv|poetry|pdm) add)(?: -\S+)* ['"]?leasehold(?![\w-])/i
+  const paths = [...readTree()].filter(([, text]) => command.test(text)).map(([path]) => path)
+  t.same(paths, [])
+  for (const name of ['leasehold', "-U 'leasehold[extra]'", 'leasehold==1']) t.match(`pip install ${name}`, command)
 })
 
 t.test("a README's relative links point at the tag", async (t) => {
@@ -79,6 +112,15 @@ t.test('the workflow publishes only after the gate', async (t) => {
   const { jobs } = parse(read('.github/workflows/release.yml'))
   const followsGate = (job: string): boolean => job === 'gate' || [jobs[job].needs ?? []].flat().some(followsGate)
   const early = Object.keys(jobs).filter((job) => !followsGate(job))
-  t.same(early, ['build'])
+  t.same(early, ['build', 'preflight', 'platforms'])
   t.same(jobs.build.permissions, { contents: 'read' })
+  t.same([...jobs.report.needs, 'report'], Object.keys(jobs), 'the report waits for every job')
+})
+
+t.test('the parts of a job whose runner was lost are possibly published', async (t) => {
+  const [success, skipped] = [{ result: 'success' }, { result: 'skipped' }]
+  const before = { build: success, gate: success, preflight: success, platforms: success }
+  const jobs = { ...before, image: { result: 'failure', outputs: {} }, npm: skipped, pypi: skipped, github: skipped }
+  const { complete, lines } = reportOf({ tag: 'v1.2.3', attempt: 1, jobs })
+  t.same([complete, lines[0]], [false, 'Possibly published: the image, the chart.'])
 })

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Starts a local image with its default command, and acquires a lease, which the server writes through LevelDB's addon.
+# Usage: smoke-test.sh IMAGE
+set -euo pipefail
+image=$1
+
+container=$(docker run --detach --pull never "$image")
+trap 'docker logs "$container"; docker rm --force --volumes "$container"' EXIT
+# The command fails until the server listens.
+until docker exec "$container" leasehold lease acquire smoke-test; do
+  if ((SECONDS > 120)) || [ "$(docker inspect --format '{{.State.Running}}' "$container")" != true ]; then
+    echo "::error::$image does not serve: see the server's log below"
+    exit 1
+  fi
+  sleep 1
+done
