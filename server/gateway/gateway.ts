@@ -10,6 +10,7 @@ import { AuthContext, CLIENT_BYTES, headerBytes, type Intake, MemoryAccount, USE
 import { drainAcceptQueue } from '../listener/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 import { Check, type CheckConnection } from './check.js'
+import { ConfigWarnings } from './config-warnings.js'
 import { keysToTry } from './cors.js'
 import { RateLimitService } from './envoy/service.js'
 import { FailureLog } from './failure-log.js'
@@ -64,6 +65,7 @@ export class Gateway {
   readonly #auth: AuthContext
   readonly #outcomes: Outcomes
   readonly #failures: FailureLog
+  readonly #warnings: ConfigWarnings
   readonly #envoy: RateLimitService
   readonly #sockets = new Set<Socket>()
   readonly #connections = new Map<Socket, Connection>()
@@ -76,8 +78,9 @@ export class Gateway {
     this.#options = options
     this.#auth = new GatewayAuth(intake, options.principal)
     this.#failures = new FailureLog(intake)
+    this.#warnings = new ConfigWarnings(intake)
     this.#outcomes = new Outcomes(intake, this.#failures)
-    this.#envoy = new RateLimitService(intake, this.#auth, this.#failures, {
+    this.#envoy = new RateLimitService(intake, this.#auth, this.#failures, this.#warnings, {
       authenticate: (socket, secret, disconnect) => this.#authenticate(socket, secret, disconnect),
       checkUnlocked: () => this.#checkUnlocked(),
       probe: (respond) => this.#probe(respond),
@@ -209,8 +212,10 @@ export class Gateway {
       const { requestIdHeader } = rule
       const idempotencyKey =
         requestIdHeader === null ? undefined : idempotencyKeyOf(requestIdHeader, request.rawHeaders)
-      if (keys.length > 0) new Check(connection, rule, keys, response, idempotencyKey).start()
-      else {
+      if (keys.length > 0) {
+        this.#warnings.inspectCheck(rule, key)
+        new Check(connection, rule, keys, response, idempotencyKey).start()
+      } else {
         intake.requestLog.count(OP.take, OK, [], 0, false)
         sendAdmitted(response, rule, null)
       }

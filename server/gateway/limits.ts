@@ -63,7 +63,13 @@ export const GATEWAY_LIMITS = {
   chargeRetryMs: 30_000,
   chargeBackoffMs: 200,
   chargesRetriedMax: 4_096,
-  unknownPlansLoggedMax: 100,
-  /** Characters of a plan's or an entry's name in a log line. */
+
+  // Warnings about a gateway's configuration.
+  warningsPerEventMax: 100,
+  /** This many requests in a row without a key suggest that the gateway sends none. */
+  keylessToWarn: 100,
+  /** Quotas for which such requests are counted. */
+  keylessQuotasMax: 1_024,
+  /** Characters of the name of a plan, an entry or a header in a log line. */
   loggedNameMax: 64,
 } as const

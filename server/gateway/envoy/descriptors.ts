@@ -25,6 +25,8 @@ export interface DescriptorRule {
   readonly item: TakeItem
   /** A plan that the quota does not have. As in the middleware, the quota's own limit then applies. */
   readonly unknownPlan: string | null
+  /** A charge to an existing quota that costs 1 only by default. */
+  readonly isChargeWithoutCost: boolean
 }
 
 /** An invalid call that an end user may have caused. It must be denied, because Envoy admits on errors by default. */
@@ -69,7 +71,8 @@ function ruleOf(request: Request, { entries, override, hits, isNegative }: Descr
   const hasKey = parts.some(({ name }) => !CONSTANTS.includes(name)) || charge !== undefined || spec?.perKey === true
   const key = hasKey ? (keyOfText(joinKeyParts(parts.map(keyPartOf)), createHash) ?? NO_KEY) : null
   const problem = userProblem(parts, cost)
-  if (problem !== null && spec?.shadow) return { action: 'none', item: takeItem(quota, 1, key), unknownPlan: null }
+  if (problem !== null && spec?.shadow)
+    return { action: 'none', item: takeItem(quota, 1, key), unknownPlan: null, isChargeWithoutCost: false }
   if (problem !== null) throw new UserError('INVALID_ARGUMENT', problem)
   const hasPlan = spec !== undefined && planOf(spec, plan) !== undefined
   const [ifFree, otherwise] = charge === undefined ? (['check', 'take'] as const) : (['none', 'charge'] as const)
@@ -77,6 +80,7 @@ function ruleOf(request: Request, { entries, override, hits, isNegative }: Descr
     action: cost === 0 ? ifFree : otherwise,
     item: takeItem(quota, Math.max(1, cost), key, hasPlan ? plan : null),
     unknownPlan: hasPlan || plan === '' || spec === undefined ? null : plan,
+    isChargeWithoutCost: charge !== undefined && spec !== undefined && hits === null && cost === 1,
   }
 }
 

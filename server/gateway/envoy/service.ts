@@ -13,13 +13,14 @@ import {
 import type { Socket } from 'node:net'
 import type { ErrorCode } from '@leasehold/protocol'
 import { type AuthContext, CLIENT_BYTES, type Intake, MemoryAccount, USE } from '../../intake/index.js'
+import type { ConfigWarnings } from '../config-warnings.js'
 import type { FailureLog } from '../failure-log.js'
 import { GATEWAY_LIMITS as L } from '../limits.js'
 import { SECRET_HEADER } from '../secrets.js'
 import { TakesInFlight } from '../takes-in-flight.js'
 import { Call, type CallConnection } from './call.js'
 import { Charges } from './charges.js'
-import { type DescriptorRule, rulesOf, UserError } from './descriptors.js'
+import { rulesOf, UserError } from './descriptors.js'
 import { isOpen, parseTimeoutMs, reset, sendError, sendMessage } from './grpc-call.js'
 import { decodeRequest, encodeHealth, METHOD, PREFIX_BYTES } from './messages.js'
 
@@ -59,16 +60,17 @@ export class RateLimitService {
   readonly #intake: Intake
   readonly #auth: AuthContext
   readonly #failures: FailureLog
+  readonly #warnings: ConfigWarnings
   readonly #port: PortRules
   readonly #charges: Charges
   readonly #sessions = new Set<ServerHttp2Session>()
-  readonly #unknownPlans = new Set<string>()
   #draining = false
 
-  constructor(intake: Intake, auth: AuthContext, failures: FailureLog, port: PortRules) {
+  constructor(intake: Intake, auth: AuthContext, failures: FailureLog, warnings: ConfigWarnings, port: PortRules) {
     this.#intake = intake
     this.#auth = auth
     this.#failures = failures
+    this.#warnings = warnings
     this.#port = port
     this.#charges = new Charges(intake, auth)
   }
@@ -178,20 +180,13 @@ export class RateLimitService {
       if (stream.headersSent) return
       try {
         const rules = rulesOf(decodeRequest(Buffer.concat(chunks)), (quota) => replica.state.quotaSpec(quota))
-        for (const rule of rules) this.#logUnknownPlan(rule)
+        for (const rule of rules) this.#warnings.inspectDescriptor(rule)
         call.start(rules, callerMs)
       } catch (error) {
         // A reset also ends a stream, in the middle of its message.
         if (isOpen(stream)) call.refuse(error)
       }
     })
-  }
-
-  #logUnknownPlan({ item: { quota }, unknownPlan }: DescriptorRule): void {
-    if (unknownPlan === null || this.#unknownPlans.size >= L.unknownPlansLoggedMax) return
-    const detail = `${quota} has no plan ${JSON.stringify(unknownPlan.slice(0, L.loggedNameMax))}, so its own limit applies`
-    if (!this.#unknownPlans.has(detail)) this.#intake.telemetry.log('warn', 'gateway named an unknown plan', { detail })
-    this.#unknownPlans.add(detail)
   }
 
   /** Also resets the streams whose client does not finish the request, or does not read the response. */

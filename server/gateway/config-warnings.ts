@@ -1,0 +1,65 @@
+/** Warns about requests that are served, but suggest a mistake in a gateway's configuration. Each warning is logged once. */
+import { NO_KEY } from '@leasehold/protocol'
+import type { Intake } from '../intake/index.js'
+import type { DescriptorRule } from './envoy/descriptors.js'
+import { GATEWAY_LIMITS as L } from './limits.js'
+import type { Rule } from './rule.js'
+
+const NO_ENTRY =
+  "check the descriptor's header name, or its JWT claim: metadata_key must begin with the provider's payload_in_metadata, which is payload in Istio, and the claim must be a string"
+const NO_COST =
+  'has no hits_addend, so it costs 1: set one, and put rate_limits under typed_per_filter_config, because Envoy ignores hits_addend elsewhere'
+
+export class ConfigWarnings {
+  readonly #intake: Intake
+  /** The details that were logged, by event. */
+  readonly #logged = new Map<string, Set<string>>()
+  /** For each quota whose latest request had no key, the number of such requests in a row. */
+  readonly #keyless = new Map<string, number>()
+
+  constructor(intake: Intake) {
+    this.#intake = intake
+  }
+
+  inspectCheck({ quota, source }: Rule, key: string | null): void {
+    if (source === null || !this.#countKeyless(quota, key)) return
+    const header = source.kind === 'address' ? 'x-forwarded-for' : source.name
+    this.#warnKeyless(quota, `check that the gateway forwards the header ${header.slice(0, L.loggedNameMax)}`)
+  }
+
+  inspectDescriptor({ item: { quota, key }, unknownPlan, isChargeWithoutCost }: DescriptorRule): void {
+    if (this.#countKeyless(quota, key)) this.#warnKeyless(quota, NO_ENTRY)
+    if (isChargeWithoutCost) this.#warnOnce('gateway charge has no cost', `"charge: after" for ${quota} ${NO_COST}`)
+    if (unknownPlan === null) return
+    const plan = JSON.stringify(unknownPlan.slice(0, L.loggedNameMax))
+    this.#warnOnce('gateway named an unknown plan', `${quota} has no plan ${plan}, so its own limit applies`)
+  }
+
+  /**
+   * Returns whether this request reaches the threshold. It counts requests in a row, not a quota's first ones, because a
+   * member keeps running when a gateway's configuration changes.
+   */
+  #countKeyless(quota: string, key: string | null): boolean {
+    if (key !== NO_KEY) {
+      if (this.#keyless.size > 0) this.#keyless.delete(quota)
+      return false
+    }
+    if (this.#intake.replica.state.quotaSpec(quota)?.perKey !== true) return false
+    const count = (this.#keyless.get(quota) ?? 0) + 1
+    if (count === 1 && this.#keyless.size >= L.keylessQuotasMax) this.#keyless.clear()
+    this.#keyless.set(quota, count)
+    return count === L.keylessToWarn
+  }
+
+  #warnKeyless(quota: string, advice: string): void {
+    const problem = `${L.keylessToWarn} requests in a row to ${quota} had no key, so they share one bucket`
+    this.#warnOnce('gateway sent no key', `${problem}; ${advice}`)
+  }
+
+  #warnOnce(event: string, detail: string): void {
+    const logged = this.#logged.get(event) ?? new Set<string>()
+    if (logged.has(detail) || logged.size >= L.warningsPerEventMax) return
+    this.#logged.set(event, logged.add(detail))
+    this.#intake.telemetry.log('warn', event, { detail })
+  }
+}

@@ -1,0 +1,51 @@
+/** Warnings about requests that are served, but suggest a mistake in a gateway's configuration. */
+import t, { type Test } from '#tap'
+import { fixture, perDay, SLOW } from './fixture.js'
+import { rawClient, request } from './raw-grpc.js'
+
+async function start(t: Test) {
+  const f = await fixture(t)
+  await f.api('PUT', 'quotas/q', { allowances: [{ tokens: 1000, per: 'month' }], perKey: true })
+  await f.api('PUT', 'quotas/shared', perDay(1000))
+  const { call } = await rawClient(t, f.port)
+  const logged = (name: string) => f.telemetry.logs.filter(({ event }) => event === name).map(({ fields }) => fields)
+  const repeat = (length: number, entries: Record<string, string>) =>
+    Promise.all(Array.from({ length }, () => call(request(1, entries))))
+  return { ...f, call, logged, repeat }
+}
+
+t.test('100 descriptors in a row without a key are logged once', async (t) => {
+  const { repeat, logged } = await start(t)
+  await repeat(99, { quota: 'q' })
+  await repeat(1, { key: 'k' })
+  await repeat(99, { quota: 'q' })
+  for (const quota of ['shared', 'unknown']) await repeat(100, { quota, key: '' })
+  t.same(logged('gateway sent no key'), [])
+  await repeat(1, { quota: 'q' })
+  const expected = [{ detail: /^100 requests in a row to q had no key.*payload in Istio/ }]
+  t.match(logged('gateway sent no key'), expected)
+  await repeat(1, { key: 'k' })
+  await repeat(100, { quota: 'q' })
+  t.match(logged('gateway sent no key'), expected)
+})
+
+t.test('checks without a key name the header, and free preflights do not count', async (t) => {
+  const { check, logged } = await start(t)
+  const repeat = async (headers: Record<string, string>) => {
+    for (let count = 0; count < 100; count++) await check(`api/keys?header=x-key&preflights=separate&${SLOW}`, headers)
+  }
+  await repeat({ origin: 'https://a.test', 'access-control-request-method': 'PUT', 'x-forwarded-method': 'OPTIONS' })
+  t.same(logged('gateway sent no key'), [])
+  await repeat({ 'x-other': 'k' })
+  t.match(logged('gateway sent no key'), [{ detail: /to api\/keys had no key.*forwards the header x-key$/ }])
+})
+
+t.test('a charge without a cost is logged once', async (t) => {
+  const { call, repeat, logged } = await start(t)
+  const charge = { key: 'k', charge: 'after' }
+  t.equal(await call(request(600, charge)), 'OK')
+  await repeat(1, { key: 'k' })
+  t.same(logged('gateway charge has no cost'), [])
+  t.same(await repeat(2, charge), ['OK', 'OK'])
+  t.match(logged('gateway charge has no cost'), [{ detail: /for q has no hits_addend.*typed_per_filter_config/ }])
+})
