@@ -63,7 +63,15 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
   [{ metrics: { serviceMonitor: { enabled: true } } }, /keySecret is not set/],
   [{ metrics: { rules: { enabled: true } } }, /needs metrics.serviceMonitor.enabled/],
   [{ config: { roles: { 'chart-backup': {} } } }, /a role that the chart defines/],
-  [{ gateway: { enabled: true } }, /gateway.keySecret is not set/],
+  [{ gateway: { enabled: true } }, /gateway.keySecret is not set.*or set gateway.caSecret/],
+  [
+    { gateway: { enabled: true, caSecret: 'ca' }, tls: { enabled: false } },
+    /caSecret is set, but tls.enabled is false/,
+  ],
+  [
+    { gateway: { enabled: true, caSecret: 'tls' }, tls: { secretName: 'tls', clientCertificates: true } },
+    /any client could drain any key/,
+  ],
   [{ gateway: { enabled: true, keySecret: 'admin' } }, /which holds an API key/],
   [
     { backup: { enabled: true }, auth: { adminKeySecret: 'a', serviceAccounts: { audienceClaim: 'azp' } } },

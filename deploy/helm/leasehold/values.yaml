@@ -62,12 +62,15 @@ auth:
     # The default is true for kubernetes.default.svc, and for /openid/v1/jwks on an IP address or on port 6443.
     keysFromApiServer:
 
-# Port 7422 of both Services, for the rate-limit checks of nginx, Caddy or Traefik. It has TLS if `tls` is enabled.
-# Give its principal a role in `config`.
+# Port 7422 of both Services, for the rate-limit checks of gateways such as nginx or Envoy. It has TLS if `tls` is enabled.
+# Give its principal a role in `config`. Set keySecret or caSecret. With both, every gateway needs both.
 gateway:
   enabled: false
-  # Required. A Secret whose entry `key` is the secret that gateways send.
+  # A Secret whose entry `key` is the secret that gateways send.
   keySecret: ""
+  # A Secret with ca.crt, which verifies the gateways' client certificates. Any certificate from that CA is accepted and
+  # can drain any key, so use a CA for gateways alone. Health checks need no certificate.
+  caSecret: ""
   # The principal whose roles apply to checks. The default is gateway.
   principal: ""
   # Addresses or CIDRs of the gateways and of the proxies in front of them, whose X-Forwarded-For is trusted.

@@ -55,10 +55,15 @@
 
 {{- define "leasehold.gatewayLines" }}
 --gateway-listen=[::]:7422
+{{- if .Values.gateway.keySecret }}
 --gateway-secret-file=/etc/leasehold/gateway/key
+{{- end }}
 {{- if .Values.tls.enabled }}
 --gateway-tls-cert=/etc/leasehold/tls/tls.crt
 --gateway-tls-key=/etc/leasehold/tls/tls.key
+{{- end }}
+{{- if .Values.gateway.caSecret }}
+--gateway-tls-ca=/etc/leasehold/gateway-ca/ca.crt
 {{- end }}
 {{- with .Values.gateway.principal }}
 --gateway-principal={{ . }}
@@ -116,7 +121,12 @@
 {{ include "leasehold.apiServerVolume" . }}
 {{- end }}
 {{- if include "leasehold.hasGateway" . }}
-{{ include "leasehold.secretVolume" (list "gateway" .Values.gateway.keySecret "key") }}
+{{- with .Values.gateway.keySecret }}
+{{ include "leasehold.secretVolume" (list "gateway" . "key") }}
+{{- end }}
+{{- with .Values.gateway.caSecret }}
+{{ include "leasehold.secretVolume" (list "gateway-ca" . "ca.crt") }}
+{{- end }}
 {{- end }}
 {{- with .Values.etcd.caSecret }}
 {{ include "leasehold.secretVolume" (list "etcd-ca" . "ca.crt") }}

@@ -114,10 +114,17 @@ metrics.serviceMonitor.keySecret is not set: name a Secret whose entry "key" is 
 auth.enabled is false, so key Secrets, config.roles and tls.clientCertificates would protect nothing: enable it, or remove them
 {{- end }}
 {{- if include "leasehold.hasGateway" . }}
-{{- if not $v.gateway.keySecret }}
-gateway.keySecret is not set: name a Secret whose entry "key" is the secret that gateways send
+{{- if not (or $v.gateway.keySecret $v.gateway.caSecret) }}
+gateway.keySecret is not set: name a Secret whose entry "key" is the secret that gateways send, or set gateway.caSecret to a Secret whose "ca.crt" verifies their client certificates
 {{- else if has $v.gateway.keySecret $keys }}
 gateway.keySecret is {{ $v.gateway.keySecret }}, which holds an API key: give gateways a Secret of their own
+{{- end }}
+{{- with $v.gateway.caSecret }}
+{{- if not $v.tls.enabled }}
+gateway.caSecret is set, but tls.enabled is false: enable it, or use gateway.keySecret instead
+{{- else if and (eq . (include "leasehold.tlsSecret" $)) $v.tls.clientCertificates (not $v.gateway.keySecret) }}
+gateway.caSecret is {{ . }}, whose CA also issues the certificates of clients, so any client could drain any key: give gateways a CA of their own, or also set gateway.keySecret
+{{- end }}
 {{- end }}
 {{- end }}
 {{- range $role := list "chart-backup" "chart-metrics" }}
