@@ -1,4 +1,4 @@
-# Rate limits in Envoy: /llm by tokens, /app by a JWT's plan, /api by API key and address, and the rest by address.
+# Rate limits in Envoy: every route by address, and also /api by API key, /app by a JWT's plan, and /llm by tokens.
 # Replace the addresses and the JWT provider, and set GATEWAY_SECRET in Envoy's environment. README.md has the details.
 static_resources:
   listeners:
@@ -26,17 +26,19 @@ static_resources:
                 direct_response: { status: 400 }
 
               - match: { path_separated_prefix: /api, case_sensitive: false }
-                route:
-                  cluster: backend
-                  rate_limits:
-                  - &by-address
-                    actions:
-                    - generic_key: { descriptor_key: quota, descriptor_value: api/by-address }
-                    - remote_address: {}
-                  - actions:
-                    - generic_key: { descriptor_key: quota, descriptor_value: api/by-key }
-                    # Without skip_if_absent, a missing header skips the whole limit.
-                    - request_headers: { descriptor_key: api_key, header_name: x-api-key, skip_if_absent: true }
+                route: { cluster: backend }
+                typed_per_filter_config:
+                  envoy.filters.http.ratelimit:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
+                    rate_limits:
+                    - &by-address
+                      actions:
+                      - generic_key: { descriptor_key: quota, descriptor_value: api/by-address }
+                      - remote_address: {}
+                    - actions:
+                      - generic_key: { descriptor_key: quota, descriptor_value: api/by-key }
+                      # Without skip_if_absent, a missing header skips the whole limit.
+                      - request_headers: { descriptor_key: api_key, header_name: x-api-key, skip_if_absent: true }
                 # Envoy counts only the first of several keys, so the backend must get no other.
                 request_headers_to_add:
                 - header: { key: x-api-key, value: "%REQ(x-api-key)%" }
@@ -44,25 +46,32 @@ static_resources:
                   keep_empty_value: true
 
               - match: &app { path_separated_prefix: /app, case_sensitive: false }
-                route:
-                  cluster: backend
-                  rate_limits:
-                  - actions:
-                    - generic_key: { descriptor_key: quota, descriptor_value: api/by-user }
-                    - metadata: &user
-                        descriptor_key: key
-                        metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: jwt, key: sub] }
-                        skip_if_absent: true
-                    - metadata: &plan
-                        descriptor_key: plan
-                        metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: jwt, key: plan] }
-                        skip_if_absent: true
+                route: { cluster: backend }
+                typed_per_filter_config:
+                  envoy.filters.http.ratelimit:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
+                    rate_limits:
+                    - *by-address
+                    - actions:
+                      - generic_key: { descriptor_key: quota, descriptor_value: api/by-user }
+                      - metadata: &user
+                          descriptor_key: key
+                          metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: payload, key: sub] }
+                          skip_if_absent: true
+                      - metadata: &plan
+                          descriptor_key: plan
+                          metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: payload, key: plan] }
+                          skip_if_absent: true
 
               - match: &llm { path_separated_prefix: /llm, case_sensitive: false }
                 route: { cluster: backend, timeout: 600s }
                 request_headers_to_remove: [accept-encoding] # compression would hide the usage
                 typed_per_filter_config:
-                  json-usage: &enabled { "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {} }
+                  # Enables the two filters. Istio cannot parse the usual `config: {}`.
+                  json-usage: &enabled
+                    "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig
+                    is_optional: true
+                    config: { "@type": type.googleapis.com/google.protobuf.Struct, value: {} }
                   stream-usage: *enabled
                   envoy.filters.http.ratelimit:
                     "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
@@ -86,7 +95,12 @@ static_resources:
                           !has(upstream.local_address) || response.code_details == 'via_upstream' && response.code >= 300 ? 0 : 4000)%
 
               - match: { prefix: / }
-                route: { cluster: backend, rate_limits: [*by-address] }
+                route: { cluster: backend }
+                typed_per_filter_config:
+                  envoy.filters.http.ratelimit:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
+                    rate_limits:
+                    - *by-address
 
           http_filters:
           - name: envoy.filters.http.jwt_authn
@@ -98,7 +112,7 @@ static_resources:
                   audiences: [my-api]
                   local_jwks: { filename: jwks.json }
                   from_headers: [{ name: authorization, value_prefix: "Bearer " }]
-                  payload_in_metadata: jwt
+                  payload_in_metadata: payload # as in Istio
                   forward_payload_header: x-jwt-payload
               rules:
               - { match: *app, requires: { provider_name: login } }

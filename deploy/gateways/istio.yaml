@@ -1,4 +1,5 @@
 # Limits an Istio ingress gateway by address. NOT RUN on Istio: the settings are those of envoy.yaml, which is tested.
+# - It needs Istio 1.25 or later. An older one ignores the limits.
 # - Install the Helm chart with gateway.enabled and gateway.keySecret, without sidecars. If it has a network policy, list
 #   the ingress gateway in networkPolicy.gateways. If it has TLS, add README.md's transport_socket to the cluster.
 # - Set GATEWAY_SECRET in the ingress gateway's environment, from a Secret that has no trailing newline.
@@ -10,17 +11,22 @@ metadata: { name: leasehold, namespace: istio-system }
 spec:
   workloadSelector: { labels: { istio: ingressgateway } }
   configPatches:
+  # The limits of every route that has no recipe of its own. The value can be any recipe of the guide.
+  # Envoy then ignores any rate_limits outside typed_per_filter_config, so move those of your other EnvoyFilters there.
   - applyTo: VIRTUAL_HOST
     match: { context: GATEWAY }
     patch:
       operation: MERGE
       value:
-        rate_limits:
-        - actions:
-          - generic_key: { descriptor_key: quota, descriptor_value: api/by-address }
-          - remote_address: {}
+        typed_per_filter_config:
+          envoy.filters.http.ratelimit:
+            "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
+            rate_limits:
+            - actions:
+              - generic_key: { descriptor_key: quota, descriptor_value: api/by-address }
+              - remote_address: {}
   - applyTo: HTTP_FILTER
-    match:
+    match: &before-router
       context: GATEWAY
       listener:
         filterChain:
@@ -49,6 +55,41 @@ spec:
                 - name: other-members
                   typed_config: { "@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate }
                 host_selection_retry_max_attempts: 3
+  # Only the recipe for LLM tokens enables these two. They read usage.total_tokens from JSON, or from server-sent events.
+  - applyTo: HTTP_FILTER
+    match: *before-router
+    patch:
+      operation: INSERT_BEFORE
+      value:
+        name: json-usage
+        disabled: true
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.filters.http.json_to_metadata.v3.JsonToMetadata
+          response_rules:
+            allow_content_types_regex: { regex: "application/json.*" }
+            rules:
+            - &usage
+              selectors: [key: usage, key: total_tokens]
+              on_present: { metadata_namespace: llm, key: tokens, type: NUMBER }
+  - applyTo: HTTP_FILTER
+    match: *before-router
+    patch:
+      operation: INSERT_BEFORE
+      value:
+        name: stream-usage
+        disabled: true
+        # With is_optional and TypedStruct, an Istio that lacks this filter skips it. Every stream then costs the flat 4000.
+        is_optional: true
+        typed_config:
+          "@type": type.googleapis.com/udpa.type.v1.TypedStruct
+          type_url: type.googleapis.com/envoy.extensions.filters.http.sse_to_metadata.v3.SseToMetadata
+          value:
+            response_rules:
+              content_parser:
+                name: envoy.content_parsers.json
+                typed_config:
+                  "@type": type.googleapis.com/envoy.extensions.content_parsers.json.v3.JsonContentParser
+                  rules: [rule: *usage]
   # Istio's own cluster would not use HTTP/2, because the Service's port is named gateway and has no appProtocol.
   - applyTo: CLUSTER
     match: { context: GATEWAY }

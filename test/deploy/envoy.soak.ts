@@ -1,8 +1,10 @@
 /** Enforces limits through the shipped Envoy configuration and the guide's variants, on real Envoy and real members. */
 import { hash, randomBytes, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { get, type OutgoingHttpHeaders } from 'node:http'
 import { connect, constants, createServer } from 'node:http2'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { freePorts } from '#bench/system/ports.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
@@ -84,7 +86,9 @@ t.test("the guide's commands print its output", { skip }, async (t) => {
     await inProcess(line.split(' ').slice(1), { LEASEHOLD_URL: cluster.url('n1') })
   // Even if the guide's sed is wrong, Envoy stays on loopback.
   const config = local(SHIPPED).replaceAll(/192\.0\.2\.\d+|0\.0\.0\.0/g, '127.0.0.2')
-  await runEnvoy(t, snippet('envoy -c'), { 'envoy.yaml': config }, port)
+  const files = { 'envoy.yaml': config, 'jwks.json': "the reader's keys" }
+  const folder = await runEnvoy(t, snippet('envoy -c'), files, port)
+  for (const [name, content] of Object.entries(files)) t.equal(readFileSync(join(folder, name), 'utf8'), content)
   t.equal(await outputOf(['bash', '-ec', local(snippet('curl'))]), snippet('200'))
 })
 
@@ -256,7 +260,7 @@ t.test('limits', { skip }, async (t) => {
 })
 
 const OVERRIDE = `- remote_address: {}
-                    limit: { dynamic_metadata: { metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: jwt, key: limit] } } }`
+                      limit: { dynamic_metadata: { metadata_key: { key: envoy.filters.http.jwt_authn, path: [key: payload, key: limit] } } }`
 
 for (const [mistake, code, detail, edits] of [
   ['a wrong secret', 'UNAUTHENTICATED', 'secret', { '%ENVIRONMENT(GATEWAY_SECRET)%': 'wrong' }],
@@ -286,6 +290,31 @@ t.test('TLS', { skip }, async (t) => {
   t.same(await four(() => visit(port, '/', {}, from)), LIMITED)
   const wrongName = await startEnvoy(t, upstreams, { ...edits, 'exact: leasehold': 'exact: other' })
   t.equal((await visit(wrongName, '/')).status, 503)
+})
+
+t.test('ext_authz with a client certificate instead of the secret, as in Envoy Gateway', { skip }, async (t) => {
+  const [members, gateways] = [new CertificateAuthority('members'), new CertificateAuthority('gateways')]
+  const files = new CertificateFiles(t)
+  const member = files.write('member', members.issue('leasehold'), [gateways])
+  const { upstreams } = await start(t, ['n1'], {
+    LEASEHOLD_GATEWAY_SECRET_FILE: undefined,
+    LEASEHOLD_GATEWAY_TLS_CERT: member.cert,
+    LEASEHOLD_GATEWAY_TLS_KEY: member.key,
+    LEASEHOLD_GATEWAY_TLS_CA: member.ca,
+  })
+  for (const [authority, statuses] of [
+    [gateways, LIMITED],
+    [members, [401, 401, 401, 401]],
+  ] as const) {
+    const { cert, key, ca } = files.write(randomUUID(), authority.issue('envoy'), [members])
+    const own = `tls_certificates: [{ certificate_chain: { filename: ${cert} }, private_key: { filename: ${key} } }]`
+    const socket = snippet('transport_socket', 4, 'deploy/gateways/README.md')
+      .replace('ca.crt', ca)
+      .replace('alpn_protocols: [h2]', own)
+    const edits = { ...EXT_AUTHZ, '    connect_timeout': `${socket}    connect_timeout` }
+    const [port, headers] = [await startEnvoy(t, { ...upstreams, secret: '' }, edits), newKey()]
+    t.same(await four(() => visit(port, '/', headers)), statuses)
+  }
 })
 
 /** Sends requests during `fault`, and returns how often each was billed. Each has its own key. */

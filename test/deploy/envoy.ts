@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import type { Test } from 'tap'
+import { parse } from 'yaml'
 import { ENVOY, hasEnvoy } from '#bench/system/envoy.js'
 import { freePorts } from '#bench/system/ports.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
@@ -18,7 +19,11 @@ import { blocksOf } from '../tour/blocks.js'
 import { ROOT } from '../tour/pages.js'
 import { edited } from '../tour/programs.js'
 import type { Upstreams } from './gateway.js'
+import type { KubeObject } from './render.js'
 import { eventually, shippedFile } from './shipped-file.js'
+
+/** A part of a configuration, which Envoy validates. */
+export type Fields = KubeObject['spec']
 
 const JWT_KEY = randomBytes(32)
 
@@ -35,6 +40,22 @@ export function snippet(part: string, indent = 0, page = GUIDE): string {
   const block = blocksOf(read(page)).find(({ text }) => text.includes(part))!
   return `${block.text.replaceAll(/^/gm, ' '.repeat(indent))}\n`
 }
+
+/** The guide's recipes, by heading. Each is parsed alone, as by a reader who copies only that one. */
+export function recipes(): Record<string, Fields> {
+  const parts = /^## Recipes$.*?(?=^## )/ms.exec(read(GUIDE))![0].split(/^### /m).slice(1)
+  return Object.fromEntries(parts.map((part) => [part.split('\n', 1)[0], parse(blocksOf(part)[0]!.text)]))
+}
+
+/** The settings of the HTTP connection manager in a parsed envoy.yaml. */
+export const managerOf = (config: Fields): Fields =>
+  config.static_resources.listeners[0].filter_chains[0].filters[0].typed_config
+
+/** The values of istio.yaml's patches for one kind of object. */
+export const istioPatches = (kind: string): Fields[] =>
+  parse(read('deploy/gateways/istio.yaml'))
+    .spec.configPatches.filter(({ applyTo }: Fields) => applyTo === kind)
+    .map(({ patch }: Fields) => patch.value)
 
 /** The first match in the shipped file, to use as the key of an edit. */
 export const section = (pattern: RegExp): string => pattern.exec(SHIPPED)![0]
@@ -64,12 +85,15 @@ export async function startBackend(t: Test) {
   return { server, backendPort: await listenOnFreePort(t, server) }
 }
 
-/** Runs a script whose last command is `envoy`, until the test ends. Resolves once it serves on `port`. */
+/** Runs a script whose last command is `envoy`, until the test ends. Resolves with its folder once it serves on `port`. */
 export async function runEnvoy(t: Test, script: string, files: Record<string, string>, port: number, env = {}) {
   const cwd = scratch(t)
   for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content)
   const alias = 'envoy() { exec "$0" --disable-hot-restart --concurrency 2 --log-level error "$@"; }'
-  const child = spawn('bash', ['-ec', `${alias}\n${script}`, ENVOY], { cwd, env: { PATH: process.env.PATH, ...env } })
+  const child = spawn('bash', ['-ec', `${alias}\n${script}`, ENVOY], {
+    cwd,
+    env: { PATH: process.env.PATH, TMPDIR: cwd, ...env },
+  })
   killAtExit(child)
   const [log, closed] = [text(child.stderr), once(child, 'close')]
   t.teardown(async () => {
@@ -79,10 +103,15 @@ export async function runEnvoy(t: Test, script: string, files: Record<string, st
   // Envoy rejects this path before any filter runs.
   await eventually(async () => child.exitCode !== null || (await send(port, '/%2F')).status === 400)
   if (child.exitCode !== null) throw new Error(`Envoy did not start: ${await log}`)
+  return cwd
 }
 
-/** Resolves with Envoy's port. The first occurrence of each key of `edits` is replaced. */
-export async function startEnvoy(t: Test, upstreams: Upstreams, edits: Record<string, string> = {}): Promise<number> {
+/** Resolves with Envoy's port. `edits` changes the parsed file, or replaces the first occurrence of each of its keys. */
+export async function startEnvoy(
+  t: Test,
+  upstreams: Upstreams,
+  edits: Record<string, string> | ((config: Fields) => void) = {},
+): Promise<number> {
   const { memberPorts, backendPort, secret } = upstreams
   const [port] = (await freePorts(1)) as [number]
   const local = (port?: number) => `127.0.0.1, port_value: ${port}`
@@ -94,7 +123,10 @@ export async function startEnvoy(t: Test, upstreams: Upstreams, edits: Record<st
     '0.0.0.0, port_value: 8000': local(port),
   })
   const jwks = JSON.stringify({ keys: [{ kty: 'oct', k: JWT_KEY.toString('base64url') }] })
-  const files = { 'envoy.yaml': edited(config, edits), 'jwks.json': jwks }
+  const parsed = parse(config)
+  if (typeof edits === 'function') edits(parsed)
+  const changed = typeof edits === 'function' ? JSON.stringify(parsed) : edited(config, edits)
+  const files = { 'envoy.yaml': changed, 'jwks.json': jwks }
   await runEnvoy(t, 'envoy -c envoy.yaml', files, port, { GATEWAY_SECRET: secret })
   return port
 }
