@@ -395,7 +395,7 @@ async function checkCredentials(t: Test): Promise<void> {
   const env = {
     LEASEHOLD_URL: `https://${address}`,
     LEASEHOLD_TLS_SERVER_NAME: host,
-    LEASEHOLD_CA: join(scratch, 'ca.crt'),
+    LEASEHOLD_CA: join(scratch, 'leasehold-tls', 'ca.crt'),
   }
   const run = (credential: string, ...args: string[]) => inProcess(args, { ...env, LEASEHOLD_CREDENTIAL: credential })
   const succeeds = async (job: LocalPod, what: string) => {
