@@ -105,6 +105,7 @@ function compareMessages(before: Message, after: Message, direction: Direction):
 
 /** The alternatives of a union or an enum. Releases have written the same enum in both ways. */
 function alternativesOf(schema: Schema): Schema[] {
+  if (Array.isArray(schema.type)) return schema.type.map((type) => ({ ...schema, type }))
   return schema.anyOf?.flatMap(alternativesOf) ?? schema.enum?.map((value) => ({ ...schema, const: value })) ?? [schema]
 }
 

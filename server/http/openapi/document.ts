@@ -8,8 +8,10 @@ import * as common from '../schemas/common.js'
 import { Headers } from '../schemas/common.js'
 import * as jobs from '../schemas/jobs.js'
 import * as leaseReads from '../schemas/lease-reads.js'
+import { isOptionalCollection } from '../schemas/optional-collections.js'
 import * as pool from '../schemas/pool.js'
 import * as quota from '../schemas/quota.js'
+import { fitsInt32, Int32 } from '../schemas/widths.js'
 import { TAGS, tagOf } from './tags.js'
 
 interface Response {
@@ -18,11 +20,17 @@ interface Response {
   readonly 'x-error-codes'?: readonly string[]
 }
 
-const header = (description: string, type = 'string') => ({ description, schema: { type } })
+const header = (description: string, schema: Schema = { type: 'string' }) => ({
+  description,
+  schema: { ...schema, ...widthOf(schema) },
+})
 
 const RESPONSE_HEADERS = {
   ETag: header('Identifies this state of the resource, for If-Match or If-None-Match'),
-  'Leasehold-Format': header('The active format. From 6, acquires may use Leasehold-Sequence', 'integer'),
+  'Leasehold-Format': header(
+    'The active format. From 6, acquires may use Leasehold-Sequence',
+    Int32({ type: 'integer', minimum: 1 }),
+  ),
   Location: header('The same request at the leader'),
   RateLimit: header(
     '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month", unless the headers would exceed 2.5 KiB',
@@ -30,7 +38,7 @@ const RESPONSE_HEADERS = {
   'RateLimit-Policy': header(
     '"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds, within 1%, with the same items as RateLimit. q is the burst and w its refill time, scaled up if w would be fractional',
   ),
-  'Retry-After': header('Seconds to wait before retrying; retryAfterMs is more precise', 'integer'),
+  'Retry-After': header('Seconds to wait before retrying; retryAfterMs is more precise', { type: 'integer' }),
   'WWW-Authenticate': header('The authentication scheme: Bearer'),
   'X-Request-Id': header('Identifies the request in the server log'),
 } as const
@@ -55,6 +63,12 @@ export function buildDocument(routes: readonly RouteOptions[], version: string):
     const path = route.url.replaceAll(/:(\w+)/g, '{$1}')
     paths[path] = { ...paths[path], [String(route.method).toLowerCase()]: operationOf(route, components) }
   }
+  const schemas = {
+    ...components.schemas,
+    ...mapValues(FORMER_NAMES, (name) => ({ ...components.schemas[name], deprecated: true })),
+  }
+  // oapi-codegen declares a Go type of this name for each operation, so a schema that has it needs another name in Go.
+  const goWrappers = routes.map(({ schema }) => `${typeNameOf(schema!.operationId!)}Response`)
   return {
     openapi: '3.1.0',
     info: {
@@ -73,19 +87,20 @@ export function buildDocument(routes: readonly RouteOptions[], version: string):
     tags: TAGS.map(({ name, description }) => ({ name, description })),
     paths,
     components: {
-      schemas: {
-        ...components.schemas,
-        ...mapValues(FORMER_NAMES, (name) => ({ ...components.schemas[name], deprecated: true })),
-      },
+      schemas: mapValues(schemas, (schema, name) =>
+        goWrappers.includes(name) ? { ...schema, 'x-go-name': name.replace(/Response$/, 'Result') } : schema,
+      ),
       headers: RESPONSE_HEADERS,
       securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'API key or JWT' } },
     },
   }
 }
 
+const typeNameOf = (operationId: string): string => operationId.replace(/^./, (first) => first.toUpperCase())
+
 function operationOf({ url, schema, config, preValidation }: RouteOptions, components: Components): object {
   const { operationId, summary, description, params, querystring, headers, body, response } = schema!
-  const typeName = operationId!.replace(/^./, (first) => first.toUpperCase())
+  const typeName = typeNameOf(operationId!)
   const anonymous = config?.anonymous === true
   const ownHeaders = headers as Schema | undefined
   const responseOf = ({ description, content, 'x-error-codes': codes }: Response, status: string) => {
@@ -149,12 +164,28 @@ interface Schema {
   readonly description?: string
   readonly default?: unknown
   readonly const?: unknown
+  readonly minimum?: number
+  readonly maximum?: number
   readonly required?: readonly string[]
+  readonly additionalProperties?: unknown
   readonly properties?: Readonly<Record<string, Schema>>
   readonly patternProperties?: Readonly<Record<string, Schema>>
   readonly items?: Schema
   readonly anyOf?: readonly Schema[]
 }
+
+/**
+ * Without a width, an integer has 32 bits in Java, and any other number has 32 bits in Go. `x-go-type` keeps the types
+ * that earlier documents gave where they were wide enough: `int` in Go, and `BigDecimal` in Java, which a format would change.
+ */
+function widthOf(schema: Schema): object {
+  if (schema.type === 'number') return { 'x-go-type': 'float64' }
+  if (schema.type !== 'integer') return {}
+  return fitsInt32(schema) ? { format: 'int32', 'x-go-type': 'int' } : { format: 'int64' }
+}
+
+/** For a collection, because oapi-codegen turns a nullable array of objects into one object if it is an `anyOf`. */
+const orNull = (schema: Schema): object => ({ ...schema, type: [schema.type, 'null'] })
 
 const mapValues = <T, U>(record: Readonly<Record<string, T>>, map: (value: T, key: string) => U) =>
   Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value, key)]))
@@ -186,17 +217,30 @@ class Components {
   }
 
   /** Rewrites a schema into the forms that code generators handle best. */
-  #convert({ properties, patternProperties, items, anyOf, default: fallback, ...rest }: Schema): object {
+  #convert(schema: Schema): object {
+    const { properties, patternProperties, items, anyOf, default: fallback, ...rest } = schema
+    if (anyOf?.map(({ type }) => type).join() === 'array,null') return orNull({ ...rest, ...this.refer(anyOf[0]!) })
     const isEnum = anyOf?.every((option) => typeof option.const === 'string')
     return {
       ...rest,
+      ...widthOf(schema),
       // Generators make a field with a `default` required, or send it: some routes reject that, such as a check-in.
       ...(fallback !== undefined && { description: `${rest.description}. Default: ${fallback}` }),
-      ...(properties && { properties: mapValues(properties, (field) => this.refer(field)) }),
+      ...(properties && { properties: mapValues(properties, (_, name) => this.#field(schema, name)) }),
       ...(patternProperties && { additionalProperties: this.refer(Object.values(patternProperties)[0]!) }),
       ...(items && { items: this.refer(items) }),
       ...(anyOf && isEnum && { type: 'string', enum: anyOf.map((option) => option.const) }),
       ...(anyOf && !isEnum && { anyOf: anyOf.map((option) => this.refer(option)) }),
     }
+  }
+
+  /** Keeps generated clients from sending an optional field of a request that the program has not set. */
+  #field(owner: Schema, name: string): object {
+    const field: Schema = this.refer(owner.properties![name]!)
+    const isRequest = owner.additionalProperties === false
+    if (!isRequest || owner.required?.includes(name)) return field
+    // Without `x-omitempty`, Go sends null for each nullable field.
+    if (isOptionalCollection(owner, name)) return { ...orNull(field), 'x-omitempty': true }
+    return field.anyOf?.some(({ type }) => type === 'null') ? { ...field, 'x-omitempty': true } : field
   }
 }

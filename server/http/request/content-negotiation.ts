@@ -48,23 +48,28 @@ function qualityOf(medium: Medium, qualities: ReadonlyMap<string, number>): numb
 export function addBodyParsers(app: FastifyInstance): void {
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (_request, body, done) => {
-    parsed(() => parseJson(body as Buffer, HTTP_LIMITS.bodyDepthMax), done)
+    parseBody(body as Buffer, parseJson, done)
   })
   for (const type of ['application/msgpack', 'application/x-msgpack', 'application/vnd.msgpack'])
     app.addContentTypeParser(type, { parseAs: 'buffer' }, (_request, body, done) => {
-      parsed(() => parseMsgpack(body as Buffer, HTTP_LIMITS.bodyDepthMax), done)
+      parseBody(body as Buffer, parseMsgpack, done)
     })
 }
 
-function parsed(parse: () => unknown, done: (error: Error | null, body?: unknown) => void): void {
+/** An empty or null body counts as none, because generated clients send one of them if the program gives no body. */
+function parseBody(
+  bytes: Uint8Array,
+  parse: typeof parseJson,
+  done: (error: Error | null, body?: unknown) => void,
+): void {
   let body: unknown
   try {
-    body = parse()
+    body = bytes.byteLength === 0 ? null : parse(bytes, HTTP_LIMITS.bodyDepthMax)
   } catch (error) {
     done(error as Error)
     return
   }
-  done(null, body)
+  done(null, body ?? undefined)
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
@@ -117,7 +122,6 @@ const utf8 = new TextDecoder('utf-8', { fatal: true })
  * only input that other parsers would read in the same way. Throws ProtocolError INVALID_ARGUMENT.
  */
 export function parseJson(bytes: Uint8Array, depthMax: number): unknown {
-  if (bytes.byteLength === 0) throw invalidArgument('body: is empty')
   let text: string
   try {
     text = utf8.decode(bytes)

@@ -1,12 +1,13 @@
 /** The schema of the cluster's activity. The document names it after its operation. */
 import * as Type from 'typebox'
 import { Enum, Ms } from './common.js'
+import { Int32 } from './widths.js'
 
 const Rates = (description: string) => Type.Array(Type.Number(), { description })
 export const Activity = Type.Object({
   member: Type.String({ description: 'The member that responded' }),
   members: Type.Array(Type.String(), { description: 'The members whose rates and problems are included' }),
-  stepMs: Ms('The time that each value covers'),
+  stepMs: Int32(Ms('The time that each value covers')),
   endAt: Type.String({ description: 'When the last step ended, such as 2026-11-22T18:18:04.000Z' }),
   series: Type.Object(
     {

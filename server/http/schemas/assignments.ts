@@ -1,7 +1,7 @@
 /** Schemas for changing the plans and anchors of many keys in one request. */
 import { KEY, LIMITS } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Count, Exact, Nullable, Problem } from './common.js'
+import { Exact, Nullable, Problem, SmallCount } from './common.js'
 import { schemaOf } from './declared.js'
 import { KeyAnchorBody, KeyPlanBody } from './quota.js'
 
@@ -17,7 +17,7 @@ export const AssignmentChangesBody = Exact({
     description: 'Each has either a plan or an anchor; null removes it',
   }),
 })
-export const AssignmentFailure = Type.Object({ index: Count('Position in changes, from 0'), problem: Problem })
+export const AssignmentFailure = Type.Object({ index: SmallCount('Position in changes, from 0'), problem: Problem })
 export const AssignmentsChanged = Type.Object({
   failures: Type.Array(AssignmentFailure, { description: 'The changes that failed, in order. All others were made' }),
 })

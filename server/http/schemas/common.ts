@@ -32,6 +32,7 @@ import {
 import type { TProperties, TSchema } from 'typebox'
 import * as Type from 'typebox'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
+import { Int32, withInt32 } from './widths.js'
 
 /** An object schema that rejects unknown fields. */
 export const Exact = <P extends TProperties>(properties: P) => Type.Object(properties, { additionalProperties: false })
@@ -41,6 +42,8 @@ export const Token = schemaOf(TOKEN)
 export const Nullable = <T extends TSchema>(schema: T) => Type.Union([schema, Type.Null()])
 export const Ms = (description: string) => Type.Integer({ minimum: 0, description })
 export const Count = (description: string) => Type.Integer({ minimum: 0, description })
+/** A count of things that have a limit, such as workers. A count of events or tokens can exceed 32 bits. */
+export const SmallCount = (description: string) => Int32(Count(description))
 export const IntegerField = (minimum: number, maximum: number, defaultValue: number, description: string) =>
   Type.Integer({ minimum, maximum, default: defaultValue, description })
 export const Enum = <Value extends string>(values: readonly Value[], description: string) => {
@@ -53,7 +56,7 @@ export const Replayed = schemaOf(REPLAYED)
 export const Next = schemaOf(NEXT)
 
 const view = responseProperties(LEASE_VIEW.fields)
-export const Ttl = view.ttlMs
+export const Ttl = Int32(view.ttlMs)
 
 export const NameParams = Type.Object({ name: Name })
 export const NoQuery = Exact({})
@@ -119,10 +122,10 @@ export const ClusterId = Type.String({ description: 'Unique ID of the cluster. A
 
 export const Granted = Type.Object({
   name: Name,
-  ...omit(responseProperties(GRANTED.fields), 'recorded'),
+  ...withInt32(omit(responseProperties(GRANTED.fields), 'recorded'), 'ttlMs', 'remainingMs', 'slot', 'slots'),
   clusterId: ClusterId,
   recorded: Type.Optional(
-    Type.Object(responseProperties(RECORDED.fields), {
+    Type.Object(withInt32(responseProperties(RECORDED.fields), 'backoffMs', 'attempt'), {
       description: 'Present if the request has `record`, and the cluster keeps one',
     }),
   ),
@@ -131,7 +134,7 @@ export const Offered = Type.Object({
   name: Name,
   holder: Name,
   offered: Type.Literal(true),
-  ...responseProperties(OFFER.fields),
+  ...withInt32(responseProperties(OFFER.fields), 'claimWithinMs', 'ttlMs', 'slot', 'slots'),
   clusterId: ClusterId,
   clusterMs: Ms('Cluster time of the response'),
 })
@@ -155,7 +158,7 @@ const Outcome = Type.Object(
   { description: 'How the last run or round under a recorded grant ended. The hash does not cover it' },
 )
 const Assigned = (description: string) =>
-  Type.Optional(Type.Union([Type.String(), Type.Integer(), Type.Null()], { description }))
+  Type.Optional(Type.Union([Type.String(), Int32(Type.Integer({ minimum: 1 })), Type.Null()], { description }))
 const Change = Type.Object(
   {
     kind: Type.String({ description: 'reset, grant, plan, anchor, erased, kept, or a kind that a later version adds' }),
@@ -169,9 +172,9 @@ const Change = Type.Object(
     subscribed: Type.Optional(
       Type.Boolean({ description: 'True if a subscription set the anchor, and started a new month' }),
     ),
-    usage: Type.Optional(Count('Keys whose usage was erased or kept')),
-    plans: Type.Optional(Count('Keys whose assigned plan was erased or kept')),
-    anchors: Type.Optional(Count('Keys whose anchor was erased or kept')),
+    usage: Type.Optional(SmallCount('Keys whose usage was erased or kept')),
+    plans: Type.Optional(SmallCount('Keys whose assigned plan was erased or kept')),
+    anchors: Type.Optional(SmallCount('Keys whose anchor was erased or kept')),
   },
   {
     description:
@@ -190,7 +193,7 @@ const Settings = Type.Object(
         to: Nullable(Type.String({ description: 'The new value; null if it was removed' })),
       }),
     ),
-    omitted: Count('Further changes, which were not recorded'),
+    omitted: SmallCount('Further changes, which were not recorded'),
   },
   {
     description:
@@ -248,7 +251,7 @@ export const Backup = Type.String({ description: 'A backup, for `leasehold resto
 export const Exposition = Type.String({ description: 'Metrics in the Prometheus text format' })
 
 const MemberId = Type.String({ description: 'Member ID: a name without @' })
-const Format = (description: string) => Type.Integer({ minimum: 1, description })
+const Format = (description: string) => Int32(Type.Integer({ minimum: 1, description }))
 export const Member = Type.Object({
   id: MemberId,
   role: Enum(['leader', 'follower', 'learner'], 'Role in the cluster'),
@@ -333,8 +336,8 @@ export const Cluster = Type.Object({
   commitIndex: Count('Index of the last committed log entry'),
   clusterMs: Ms('Cluster time: milliseconds since the cluster was created, independent of wall clocks'),
   members: Type.Array(Member),
-  leases: Count('Live leases'),
-  waiters: Count('Acquire requests waiting for a lease'),
+  leases: SmallCount('Live leases'),
+  waiters: SmallCount('Acquire requests waiting for a lease'),
   version: Type.String({ description: 'Leasehold version of the responding member' }),
   format: Format('Data format in use; it advances once every member supports a newer one'),
   backup: Nullable(LastBackup),
@@ -377,17 +380,21 @@ export const Problem = Type.Object(
   {
     code: OpenEnum<ErrorCode>('Stable error code, such as LEASE_HELD. Each response lists its codes'),
     title: Type.String({ description: 'Short summary of the error code' }),
-    status: Type.Integer({ description: 'HTTP status code' }),
+    status: Type.Integer({ minimum: 100, maximum: 599, description: 'HTTP status code' }),
     detail: Type.String({ description: 'Explanation for humans; programs should use code' }),
     retryable: Type.Boolean({ description: 'Whether the same request may succeed later' }),
     executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
     retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
     requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
     holder: Only('LEASE_HELD', Name, 'the current holder; of several, the one that expires first'),
-    remainingMs: Only('LEASE_HELD', Ms(''), 'time until the lease may be free'),
+    remainingMs: Only('LEASE_HELD', Int32(Ms('')), 'time until the lease may be free'),
     meta: Only('LEASE_HELD', view.meta, "the holder's meta"),
     replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),
-    job: Only('LEASE_HELD', Type.Object(responseProperties(JOB_HELD.fields)), 'for record "job", how the job has gone'),
+    job: Only(
+      'LEASE_HELD',
+      Type.Object(withInt32(responseProperties(JOB_HELD.fields), 'retryInMs')),
+      'for record "job", how the job has gone',
+    ),
     token: Only('LEASE_LOST', Token, 'the fencing token'),
     reason: Type.Optional(
       Enum(

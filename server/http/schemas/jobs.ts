@@ -1,8 +1,9 @@
 /** The schemas of outcome records: jobs, leaders and partition groups, and what their workers send and read. */
 import { NAME, NEXT, OUTCOME_OPS, PREFIX } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Count, Enum, Exact, Limit, Ms, Name, Nullable, OpenEnum } from './common.js'
+import { Count, Enum, Exact, Limit, Ms, Name, Nullable, OpenEnum, SmallCount } from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
+import { Int32, withInt32 } from './widths.js'
 
 const At = (what: string) => Type.String({ description: `${what}, in ISO 8601 by the leader's clock` })
 const Failures = Count('How many of the latest runs or rounds failed in a row')
@@ -14,7 +15,7 @@ const LastError = Nullable(
       error: Type.String({ description: "The error's class and code, or expired, hang, timeout, revoked or released" }),
       message: Nullable(Type.String({ description: "The error's message, if the client records messages" })),
       holder: Name,
-      slot: Nullable(Count('The slot or partition; null if a worker of a group failed as a whole')),
+      slot: Nullable(SmallCount('The slot or partition; null if a worker of a group failed as a whole')),
       at: At('When the failure was recorded'),
     },
     {
@@ -33,11 +34,11 @@ export const JobSummary = Type.Object({
   overdue: Type.Boolean({ description: 'No success is as recent as expectEveryMs' }),
   unowned: Type.Boolean({ description: 'Nobody holds the leader, or a partition of the group' }),
   holders: Type.Array(schemaOf(NAME), { description: 'Who runs it now: at most 10 of holderCount' }),
-  holderCount: Count('The number of distinct holders that run it now'),
-  slotCount: Count('The slots of the lease; for a group, its partitions'),
-  heldCount: Count('The slots that are held'),
-  failingCount: Count('The slots that are failing'),
-  hangingCalls: Count('Calls of a group that still run although their partition has expired'),
+  holderCount: SmallCount('The number of distinct holders that run it now'),
+  slotCount: SmallCount('The slots of the lease; for a group, its partitions'),
+  heldCount: SmallCount('The slots that are held'),
+  failingCount: SmallCount('The slots that are failing'),
+  hangingCalls: SmallCount('Calls of a group that still run although their partition has expired'),
   workersFailing: Type.Boolean({ description: 'Workers of the group keep crashing, or nothing succeeds on one' }),
   lastHolder: Name,
   lastStart: At('When the latest run, term or tenure started'),
@@ -50,8 +51,8 @@ export const JobSummary = Type.Object({
     Type.Object(
       {
         state: OpenEnum<'running' | 'retrying' | 'succeeded' | 'failed'>('running, retrying, succeeded or failed'),
-        attempts: Count('The runs that have started'),
-        attemptsMax: Count('The most runs'),
+        attempts: SmallCount('The runs that have started'),
+        attemptsMax: SmallCount('The most runs'),
       },
       { description: 'The latest window of a job with attempts' },
     ),
@@ -62,13 +63,13 @@ export const Job = Type.Object({
   ...JobSummary.properties,
   slots: Type.Array(
     Type.Object({
-      slot: Count('The slot or partition'),
+      slot: SmallCount('The slot or partition'),
       holder: Nullable(Name),
       failing: Type.Boolean(),
       failures: Failures,
       lastSuccess: LastSuccess,
       lastError: LastError,
-      backoffMs: Ms('The time until the partition runs again'),
+      backoffMs: Int32(Ms('The time until the partition runs again')),
       hangingCalls: JobSummary.properties.hangingCalls,
     }),
     { description: 'The slots that have a record, in order' },
@@ -91,6 +92,6 @@ export const JobPage = Type.Object({
 export const JobDeleted = Type.Object(responseProperties(OUTCOME_OPS.jobDelete.reply.fields))
 
 export const BackoffQuery = Exact(requestProperties(omit(OUTCOME_OPS.backoff.fields, 'name')))
-export const Backoff = Type.Object(responseProperties(OUTCOME_OPS.backoff.reply.fields))
+export const Backoff = Type.Object(withInt32(responseProperties(OUTCOME_OPS.backoff.reply.fields), 'backoffMs'))
 export const HangBody = Exact(requestProperties(omit(OUTCOME_OPS.hang.fields, 'name')))
 export const HangReported = Type.Object({})

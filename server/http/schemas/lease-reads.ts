@@ -1,11 +1,13 @@
 /** The schemas of reading and listing leases and their waiters. */
 import { HOLDER_VIEW, LEASE_VIEW, LIMITS, PREFIX } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Count, Enum, Exact, Limit, Ms, Name, Next, Ttl } from './common.js'
+import { Enum, Exact, Limit, Ms, Name, Next, SmallCount, Ttl } from './common.js'
 import { omit, responseProperties, schemaOf } from './declared.js'
 import { JobSummary } from './jobs.js'
+import { Int32, withInt32 } from './widths.js'
 
-const view = responseProperties(LEASE_VIEW.fields)
+const view = withInt32(responseProperties(LEASE_VIEW.fields), 'ttlMs', 'remainingMs', 'slots', 'waiters', 'holderCount')
+const holderView = withInt32(responseProperties(HOLDER_VIEW.fields), 'ttlMs', 'remainingMs', 'slot', 'slots')
 
 const Since = (what: string) =>
   Type.Optional(
@@ -14,7 +16,7 @@ const Since = (what: string) =>
 const HeldSince = Since('When the lease was granted or offered to this holder')
 export const Lease = Type.Object({
   ...omit(view, 'slot', 'slots', 'holderCount', 'others'),
-  holders: Type.Array(Type.Object({ ...responseProperties(HOLDER_VIEW.fields), heldSince: HeldSince }), {
+  holders: Type.Array(Type.Object({ ...holderView, heldSince: HeldSince }), {
     description: `Oldest first: up to ${LIMITS.holdersPerReadMax}, or one in a listing. The fields above describe the first`,
   }),
   holderCount: view.holderCount,
@@ -44,15 +46,15 @@ export const Waiters = Type.Object({
   waiters: Type.Array(
     Type.Object({
       holder: Name,
-      priority: Type.Integer(),
+      priority: Int32(Type.Integer({ minimum: LIMITS.priorityMin })),
       slots: view.slots,
       ttlMs: Ttl,
-      remainingMs: Ms('Time until the wait ends without a grant; with waitForever, always 1 hour'),
+      remainingMs: Int32(Ms('Time until the wait ends without a grant; with waitForever, always 1 hour')),
       connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
       meta: view.meta,
       waitingSince: Since('When the first attempt of the acquire was queued'),
     }),
     { description: 'In the order of service: by priority, then by arrival' },
   ),
-  count: Count('Length of the whole queue'),
+  count: SmallCount('Length of the whole queue'),
 })

@@ -3,7 +3,6 @@ import { LIMITS, POOL_DEFAULTS, POOL_OPS, WORKER_OPS } from '@leasehold/protocol
 import * as Type from 'typebox'
 import {
   ClusterId,
-  Count,
   Enum,
   Exact,
   IntegerField,
@@ -13,10 +12,12 @@ import {
   Next,
   Nullable,
   Replayed,
+  SmallCount,
   Token,
   Ttl,
 } from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
+import { Int32 } from './widths.js'
 
 const Version = Type.Integer({
   minimum: 1,
@@ -62,16 +63,16 @@ const summary = {
   version: Version,
   ...spec,
   workers: Type.Object({
-    up: Count('Workers that are in the map and checking in'),
-    down: Count('Workers that missed their check-in but are still in their shards'),
-    waiting: Count('Workers that have joined and enter the map when the settle window ends and it has room'),
-    forgotten: Count('Tombstones of workers that crashed or were removed within the last hour'),
+    up: SmallCount('Workers that are in the map and checking in'),
+    down: SmallCount('Workers that missed their check-in but are still in their shards'),
+    waiting: SmallCount('Workers that have joined and enter the map when the settle window ends and it has room'),
+    forgotten: SmallCount('Tombstones of workers that crashed or were removed within the last hour'),
   }),
   frozen: Type.Boolean({ description: 'True if so many workers are down that replacement has stopped' }),
-  tenants: Nullable(Count('Tenants with an assigned shard; null in a stateless pool')),
-  cordoned: Count('Cordoned workers; each is also counted under its state'),
-  sizedTenants: Count('Tenants with a stored shard size'),
-  largestShardSize: Count('The largest of shardSize and the stored shard sizes'),
+  tenants: Nullable(SmallCount('Tenants with an assigned shard; null in a stateless pool')),
+  cordoned: SmallCount('Cordoned workers; each is also counted under its state'),
+  sizedTenants: SmallCount('Tenants with a stored shard size'),
+  largestShardSize: SmallCount('The largest of shardSize and the stored shard sizes'),
 }
 const Warning = Type.Object({
   kind: Enum(
@@ -100,7 +101,7 @@ const StoredSizes = Type.Array(Type.Object({ tenant: Tenant, size: Size("The ten
   description: 'Stored shard sizes',
 })
 const UntilMs = Ms('Cluster time at which this ended')
-const Peak = (description: string) => Type.Object({ value: Count(description), untilMs: UntilMs })
+const Peak = (description: string) => Type.Object({ value: SmallCount(description), untilMs: UntilMs })
 const History = Type.Object(
   {
     shardSize: Peak('An earlier, larger shardSize; 0 if there was none'),
@@ -125,9 +126,9 @@ export const PoolMapResponse = Type.Object({
       zone: Zone,
       weight: Weight,
       state: State,
-      place: Nullable(Count('In an isolated pool, the place by which shards refer to the worker; otherwise null')),
+      place: Nullable(SmallCount('In an isolated pool, the place by which shards refer to the worker; otherwise null')),
       sinceMs: Ms('Cluster time since which the worker has been in the map with this weight'),
-      weightBefore: Count('The weight before sinceMs; 0 if the worker was not in the map'),
+      weightBefore: SmallCount('The weight before sinceMs; 0 if the worker was not in the map'),
       meta: Nullable(Meta),
       cordoned: Cordoned,
     }),
@@ -148,7 +149,7 @@ export const WorkerResponse = Type.Object({
   worker: Name,
   token: Token,
   ttlMs: Ttl,
-  remainingMs: Ms('Time left to check in; count it from the moment you sent the request'),
+  remainingMs: Int32(Ms('Time left to check in; count it from the moment you sent the request')),
   replayed: Replayed,
 })
 export const LeaveQuery = Exact({
@@ -167,7 +168,7 @@ export const Workers = Type.Object({
       token: Token,
       principal: Type.String({ description: 'The principal that last joined under this ID' }),
       ttlMs: Ttl,
-      remainingMs: Ms('Time left to check in; 0 if the worker left or missed its check-in'),
+      remainingMs: Int32(Ms('Time left to check in; 0 if the worker left or missed its check-in')),
       meta: Nullable(Meta),
       cordoned: Cordoned,
     }),
@@ -208,14 +209,14 @@ export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Nex
 const Score = Type.Number({ minimum: 0, description: 'Rendezvous hash score for this tenant; the lowest comes first' })
 export const ExplainResponse = Type.Object({
   ...shard,
-  zones: Type.Array(Type.Object({ zone: Zone, draw: Score, workers: Count('Workers in this zone') }), {
+  zones: Type.Array(Type.Object({ zone: Zone, draw: Score, workers: SmallCount('Workers in this zone') }), {
     description: 'Zones in the order in which they supply workers',
   }),
   deal: Type.Array(
     Type.Object({
       worker: Name,
       zone: Zone,
-      round: Type.Integer({ minimum: 1, description: 'In each round, every zone supplies one worker' }),
+      round: Int32(Type.Integer({ minimum: 1, description: 'In each round, every zone supplies one worker' })),
       draw: Score,
       as: Enum(
         ['member', 'forgotten', 'spare'],
@@ -242,20 +243,20 @@ export const BlastRadiusResponse = Type.Object({
   version: Version,
   lost: Type.Array(Name, { description: 'The workers assumed lost' }),
   tenants: Type.Object({
-    sample: Count('Tenants sampled: synthetic ones in a stateless pool, real ones in an isolated pool'),
-    none: Count('Sampled tenants that lose no worker'),
-    one: Count('Sampled tenants that lose one of several workers'),
-    some: Count('Sampled tenants that lose more than one worker, but not all'),
-    all: Count('Sampled tenants that lose all their workers'),
+    sample: SmallCount('Tenants sampled: synthetic ones in a stateless pool, real ones in an isolated pool'),
+    none: SmallCount('Sampled tenants that lose no worker'),
+    one: SmallCount('Sampled tenants that lose one of several workers'),
+    some: SmallCount('Sampled tenants that lose more than one worker, but not all'),
+    all: SmallCount('Sampled tenants that lose all their workers'),
   }),
   affected: Nullable(
-    Type.Array(Type.Object({ tenant: Tenant, lost: Count('Workers lost'), left: Count('Workers left') }), {
+    Type.Array(Type.Object({ tenant: Tenant, lost: SmallCount('Workers lost'), left: SmallCount('Workers left') }), {
       description: `Up to ${AFFECTED_MAX} sampled tenants that lose a worker, fewest left first; null in a stateless pool`,
     }),
   ),
   loss: Type.Array(
     Type.Object({
-      workers: Count('Number of workers lost'),
+      workers: SmallCount('Number of workers lost'),
       sample: Share('Fraction of the sampled tenants'),
       formula: Nullable(Share('Expected fraction of all tenants, assuming equal weights; null in an isolated pool')),
     }),
@@ -263,7 +264,7 @@ export const BlastRadiusResponse = Type.Object({
   ),
   overlap: Type.Array(
     Type.Object({
-      workers: Count('Number of shared workers'),
+      workers: SmallCount('Number of shared workers'),
       sample: Share('Fraction of the sampled pairs of tenants'),
       formula: Nullable(Share('Expected fraction of all pairs, assuming equal weights; null in an isolated pool')),
     }),

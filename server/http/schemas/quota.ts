@@ -25,8 +25,10 @@ import {
   Next,
   Nullable,
   Replayed,
+  SmallCount,
 } from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf, storedProperties } from './declared.js'
+import { Int32, withInt32 } from './widths.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
@@ -135,7 +137,7 @@ const coverage = {
 export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })
 export const Quota = Type.Object({
   ...storedSpec,
-  available: Count('Whole tokens left in the emptiest bandwidth; 0 for a per-key quota'),
+  available: SmallCount('Whole tokens left in the emptiest bandwidth; 0 for a per-key quota'),
   outstanding: Count('Tokens that members and clients have prefetched and not yet reported as spent'),
   pausedMs: Type.Optional(PausedMs),
   takes: Type.Optional(TakeCounts),
@@ -158,9 +160,9 @@ const KeyRecords = (description: string) =>
   Type.Optional(
     Type.Object(
       {
-        usage: Count('Keys with usage'),
-        plans: Count('Keys with an assigned plan'),
-        anchors: Count('Keys with an anchor'),
+        usage: SmallCount('Keys with usage'),
+        plans: SmallCount('Keys with an assigned plan'),
+        anchors: SmallCount('Keys with an anchor'),
       },
       { description: `${description} Absent if there was nothing, and in a replay` },
     ),
@@ -194,8 +196,11 @@ const TakenAtMs = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  ...responseProperties(
-    omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs', 'estimate', 'usage', 'whenUnavailable'),
+  ...withInt32(
+    responseProperties(
+      omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs', 'estimate', 'usage', 'whenUnavailable'),
+    ),
+    'taken',
   ),
   limits: Limits,
   takenAtMs: TakenAtMs('Present if the take was counted in calendar windows. Pass it to the settle'),
@@ -314,7 +319,11 @@ export const AssignmentsQuery = Exact({
 export const Assignments = Type.Object({
   assignments: Type.Array(Type.Object({ key: KeyName, plan: OwnPlan, anchor: Nullable(Anchor) })),
   next: Next,
-  ...responseProperties(omit(OPERATIONS.keyAssignments.reply.fields, 'assignments', 'next')),
+  ...withInt32(
+    responseProperties(omit(OPERATIONS.keyAssignments.reply.fields, 'assignments', 'next')),
+    'plansLeft',
+    'anchorsLeft',
+  ),
 })
 
 export const DurationBody = Exact({
@@ -340,7 +349,7 @@ export const Usage = Type.Object({
     'Tokens spent per second in the last 10 s, also by descendants; too low just after the member starts, and 0 for a per-key quota',
   ),
   plans: Type.Optional(
-    Type.Array(Type.Object({ plan: Plan, assignedKeys: Count('Keys that are assigned to the plan') }), {
+    Type.Array(Type.Object({ plan: Plan, assignedKeys: SmallCount('Keys that are assigned to the plan') }), {
       description: 'Only for a per-key quota',
     }),
   ),
@@ -351,7 +360,7 @@ export const QuotaActivity = Type.Object({
   takes: TakeCounts,
   waiting: Type.Optional(WaitingTakes),
   ...coverage,
-  stepMs: Ms('The time that each value covers'),
+  stepMs: Int32(Ms('The time that each value covers')),
   endAt: Type.String({ description: 'When the last step ended, in ISO 8601' }),
   series: Type.Object(
     {

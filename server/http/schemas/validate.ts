@@ -1,11 +1,12 @@
 /**
  * Validates requests against their TypeBox schemas, with error messages that name the field. Values are never coerced,
- * except for integers in the query string.
+ * except for integers in the query string, and a body's null collections.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifySchemaCompiler } from 'fastify'
 import type { TSchema } from 'typebox'
 import { Compile, type Validator } from 'typebox/schema'
+import { withoutNullCollections } from './optional-collections.js'
 
 /** The fields that all TypeBox errors have. The shape of `params` depends on `keyword`. */
 interface SchemaViolation {
@@ -23,11 +24,15 @@ export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, http
     const input = httpPart === 'querystring' ? coerceScalars(value, schema) : value
     // Given a `value` for the headers, Fastify would copy them on every later read of `request.headers`.
     if (check.Check(input)) return input === value || { value: input }
-    return {
-      error: new ProtocolError('INVALID_ARGUMENT', describeViolations(check.Errors(input)[1], httpPart ?? 'body')),
-    }
+    // Fastify passes null for a missing body.
+    if (input === null) return rejection('body must be object, but it is empty or null')
+    const corrected = httpPart === 'body' ? withoutNullCollections(input, schema) : input
+    if (check.Check(corrected)) return { value: corrected }
+    return rejection(describeViolations(check.Errors(corrected)[1], httpPart ?? 'body'))
   }
 }
+
+const rejection = (detail: string) => ({ error: new ProtocolError('INVALID_ARGUMENT', detail) })
 
 /** Converts query parameters if the schema expects an integer or a boolean. Anything else is left to fail validation. */
 function coerceScalars(query: unknown, schema: TSchema): unknown {
