@@ -16,6 +16,7 @@ wanted=(
 [ "${1:-}" = --tests-only ] || wanted+=(
   /usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server
   buildah:buildah debootstrap:debootstrap qemu-system-x86_64:qemu-system-x86 mkfs.ext4:e2fsprogs
+  javac:default-jdk-headless mvn:maven
 )
 
 packages=()

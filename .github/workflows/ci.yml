@@ -53,7 +53,7 @@ jobs:
           - sweeps memory steady-load mutant-builds
           - mutants --minutes 120
           - etcd --minutes 60
-          - pods kubernetes envoy install bench timing
+          - pods kubernetes envoy generated-clients install bench timing
           - guest
     container:
       image: node:24.24.0-bookworm

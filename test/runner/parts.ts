@@ -13,6 +13,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   pods: ['deploy/pods'],
   kubernetes: ['deploy/kubernetes'],
   envoy: ['deploy/envoy'],
+  'generated-clients': ['http/openapi/'],
   install: ['install/', 'repo/'],
   guest: ['guest/'],
   bench: ['bench/'],

@@ -13,6 +13,7 @@
  * | `js sql`, `python sql` | needs a database. Not run here, but by test/client/sql/servers.long.ts                |
  * | `LANG program` | a service or its schema. Not run here, but by a test of its page that uses programs.ts        |
  * | `LANG envoy`   | needs Envoy. Not run here, but by test/deploy/envoy.soak.ts                                   |
+ * | `sh generator` | downloads a code generator. Not run here, but by test/http/openapi/go-and-java.soak.ts        |
  * | `LANG nest`    | needs the compiled NestJS app. Not run here, but by nestjs.long.ts                            |
  * | `LANG options` | options for the page's program. Not run here, but by quota-guides.long.ts                     |
  * | `LANG excerpt` | parts of a file in deploy/gateways/. Not run here; quota-guides.long.ts compares them         |
@@ -45,6 +46,7 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['python program', null],
   ['sql program', null],
   ['ts program', null],
+  ['sh generator', null],
   ['sh nest', null],
   ['text nest', null],
   ['js options', null],
