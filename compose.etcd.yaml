@@ -3,7 +3,7 @@
 #   export COMPOSE_FILE=compose.etcd.yaml
 #   ETCD_INITIAL_CLUSTER_STATE=new LEASEHOLD_BOOTSTRAP=auto docker compose up --build --wait  # only the first time
 #   docker compose up --wait                                                                  # right after, and from then on
-#   docker compose cp n1:/keys/secure .
+#   mkdir -m 700 secure && docker compose cp n1:/keys/secure .
 #   export LEASEHOLD_URL=https://127.0.0.1:7420 LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key
 #
 # Without those two variables, empty volumes never form a second cluster, which would grant the first one's leases again.

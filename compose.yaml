@@ -1,7 +1,7 @@
 # A three-member cluster on this machine, with TLS and authentication. Clients connect to https://127.0.0.1:7420, 7430 and 7440:
 #
 #   docker compose up --build --detach
-#   docker compose cp n1:/keys/secure .
+#   mkdir -m 700 secure && docker compose cp n1:/keys/secure .
 #   export LEASEHOLD_URL=https://127.0.0.1:7420 LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key
 #
 # The service `keys` creates certificates and an admin API key for trying it out.
