@@ -29,10 +29,10 @@ export class ConfigWarnings {
 
   inspectDescriptor({ item: { quota, key }, unknownPlan, isChargeWithoutCost }: DescriptorRule): void {
     if (this.#countKeyless(quota, key)) this.#warnKeyless(quota, NO_ENTRY)
-    if (isChargeWithoutCost) this.#warnOnce('gateway charge has no cost', `"charge: after" for ${quota} ${NO_COST}`)
+    if (isChargeWithoutCost) this.#log('gateway charge has no cost', `"charge: after" for ${quota} ${NO_COST}`)
     if (unknownPlan === null) return
     const plan = JSON.stringify(unknownPlan.slice(0, L.loggedNameMax))
-    this.#warnOnce('gateway named an unknown plan', `${quota} has no plan ${plan}, so its own limit applies`)
+    this.#log('gateway named an unknown plan', `${quota} has no plan ${plan}, so its own limit applies`)
   }
 
   /**
@@ -53,10 +53,11 @@ export class ConfigWarnings {
 
   #warnKeyless(quota: string, advice: string): void {
     const problem = `${L.keylessToWarn} requests in a row to ${quota} had no key, so they share one bucket`
-    this.#warnOnce('gateway sent no key', `${problem}; ${advice}`)
+    this.#log('gateway sent no key', `${problem}; ${advice}`)
   }
 
-  #warnOnce(event: string, detail: string): void {
+  /** Skips a detail that was already logged. */
+  #log(event: string, detail: string): void {
     const logged = this.#logged.get(event) ?? new Set<string>()
     if (logged.has(detail) || logged.size >= L.warningsPerEventMax) return
     this.#logged.set(event, logged.add(detail))
