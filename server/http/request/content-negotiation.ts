@@ -56,7 +56,10 @@ export function addBodyParsers(app: FastifyInstance): void {
     })
 }
 
-/** An empty or null body counts as none, because generated clients send one of them if the program gives no body. */
+/**
+ * A null body counts as none, because generated clients send it if the program gives no body. An empty one is rejected: it
+ * may come from a script's unset variable, which was meant to limit the request.
+ */
 function parseBody(
   bytes: Uint8Array,
   parse: typeof parseJson,
@@ -64,7 +67,7 @@ function parseBody(
 ): void {
   let body: unknown
   try {
-    body = bytes.byteLength === 0 ? null : parse(bytes, HTTP_LIMITS.bodyDepthMax)
+    body = parse(bytes, HTTP_LIMITS.bodyDepthMax)
   } catch (error) {
     done(error as Error)
     return
@@ -122,6 +125,7 @@ const utf8 = new TextDecoder('utf-8', { fatal: true })
  * only input that other parsers would read in the same way. Throws ProtocolError INVALID_ARGUMENT.
  */
 export function parseJson(bytes: Uint8Array, depthMax: number): unknown {
+  if (bytes.byteLength === 0) throw invalidArgument('body: is empty')
   let text: string
   try {
     text = utf8.decode(bytes)

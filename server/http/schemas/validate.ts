@@ -25,7 +25,7 @@ export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, http
     // Given a `value` for the headers, Fastify would copy them on every later read of `request.headers`.
     if (check.Check(input)) return input === value || { value: input }
     // Fastify passes null for a missing body.
-    if (input === null) return rejection('body must be object, but it is empty or null')
+    if (input === null) return rejection('body must be object, but it is missing or null')
     const corrected = httpPart === 'body' ? withoutNullCollections(input, schema) : input
     if (check.Check(corrected)) return { value: corrected }
     return rejection(describeViolations(check.Errors(corrected)[1], httpPart ?? 'body'))

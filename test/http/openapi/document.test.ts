@@ -126,9 +126,9 @@ t.test('generated clients omit the optional fields of a request that a program d
   )
 })
 
-t.test('on every route, an empty or null body counts as none', async (t) => {
+t.test('on every route, a null body counts as none', async (t) => {
   const NIL = Buffer.from([0xc0])
-  const bodies = [['null'], [''], [NIL, 'application/msgpack'], ['', 'application/msgpack']] as const
+  const bodies = [['null'], [NIL, 'application/msgpack']] as const
   // The last test sends the init, which enables authentication.
   const writes = operations.filter(({ method, operationId }) => method !== 'GET' && operationId !== 'initAccess')
   t.ok(writes.length >= 40)
@@ -143,7 +143,7 @@ t.test('on every route, an empty or null body counts as none', async (t) => {
   await send('PUT', '/v1/quotas/shared', '{"bandwidths":[{"tokens":10,"perMs":86400000}]}')
   for (const [payload, type] of bodies)
     t.match(await send('POST', '/v1/quotas/shared/take', payload, type), { status: 200, body: { taken: 1 } })
-  for (const payload of ['false', '0', '""', '[]', ' '])
+  for (const payload of ['false', '0', '""', '[]', ' ', ''])
     t.match(await send('POST', '/v1/quotas/shared/take', payload), { status: 400 }, payload)
 })
 

@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"strings"
 
@@ -52,7 +51,7 @@ func lock(client *api.ClientWithResponses, name string) {
 func take(client *api.ClientWithResponses, name string) {
 	set := must(client.SetQuotaWithResponse(ctx, name, nil, api.QuotaBody{Bandwidths: &[]bandwidth{{Tokens: 10, PerMs: 31 * dayMs}}})).JSON200
 	fmt.Printf("rate: %d per %d ms\n", set.Bandwidths[0].Tokens, set.Bandwidths[0].PerMs)
-	one := must(client.TakeTokensWithBodyWithResponse(ctx, name, nil, "application/json", http.NoBody)).JSON200
+	one := must(client.TakeTokensWithResponse(ctx, name, nil, api.TakeTokensJSONRequestBody{})).JSON200
 	fmt.Printf("take without a body: %d taken\n", one.Taken)
 	nine := must(client.TakeTokensWithResponse(ctx, name, nil, api.TakeBody{Cost: ptr(9)})).JSON200
 	fmt.Printf("take of 9: %d taken, %d left\n", nine.Taken, nine.Remaining)
