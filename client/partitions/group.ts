@@ -31,6 +31,17 @@ const NO_BACKOFF: Backoff = { backoffMs: 0, failedToken: 0 }
 export const standbyError = (why: string): LeaseholdError =>
   new LeaseholdError('LEASE_HELD', `this worker stands by: ${why}`, { executed: 'no', retryable: true })
 
+/**
+ * A new worker's wait after a crash. It is only logged: if `onError` threw it, the worker would exit before it has waited,
+ * and so would every restart.
+ */
+export class CrashWait extends LeaseholdError {
+  constructor(waitMs: number) {
+    const { code, message } = standbyError(`a worker has just crashed, so new ones join after ${waitMs / 1_000} s`)
+    super(code, message, { executed: 'no', retryable: true })
+  }
+}
+
 export class Group {
   readonly #deps: AcquireDeps
   readonly #acquires: Acquires
@@ -138,7 +149,7 @@ export class Group {
   async #checkCrashes(sinceMs: number): Promise<void> {
     const { backoffMs } = await this.#readBackoff(this.#acquires.membership.name, 0)
     if (this.#deps.clocks.monotonicMs() - sinceMs >= backoffMs || (await this.workers()).length === 0) return
-    throw standbyError(`a worker has just crashed, so new ones join after ${backoffMs / 1_000} s`)
+    throw new CrashWait(backoffMs)
   }
 
   async #readBackoff(name: string, slot: number): Promise<Backoff> {

@@ -30,6 +30,8 @@ export interface FailedTenure {
   readonly cause: FailureCause
   /** How long its last call took. */
   readonly callMs: number
+  /** For how long after `renewFor` that call could still have been a time slice. */
+  readonly undecidedMs?: number
 }
 
 /** A tenure that counts toward the worker's share. */

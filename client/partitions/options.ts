@@ -37,7 +37,8 @@ export interface PartitionOptions<State = undefined> {
   readonly ttl?: Duration | undefined
   /**
    * The longest that a round, `setup` or `cleanup` may take: 1 ms to 365 days. Set it if one can take longer than a
-   * quarter of `ttl`.
+   * quarter of `ttl`. A longer call ends the tenure. It also fails, unless it is a round that returns `'again'` before
+   * its lease expires.
    * @defaultValue no renewal during a call, except by `ensure()` and `renew()`
    */
   readonly renewFor?: Duration | undefined
@@ -66,7 +67,8 @@ export interface PartitionOptions<State = undefined> {
   readonly cleanup?: ((partition: number, lease: Lease, state: State) => unknown) | undefined
   /**
    * Receives errors of the work, lost partitions, failed requests, and the reason why this worker stands by. `partition`
-   * is null if the error concerns the whole worker. If it throws, the worker shuts down and rejects with that error.
+   * is null if the error concerns the whole worker. If it throws, the worker shuts down and rejects with that error. A
+   * new worker's wait after a crash is always a process warning instead.
    * @defaultValue emits a process warning
    */
   readonly onError?: ((error: unknown, partition: number | null) => void) | undefined

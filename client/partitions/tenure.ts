@@ -29,6 +29,20 @@ const FAILURES_MAX = 3
 const LONG_CALL_MS = 300_000
 const RETRY_MS = { base: 500, max: 2_000 }
 const BACKOFF_POLL_MS = 1_000
+/** A slice's partition is acquired again at once, so this bounds the rate of those requests. */
+const SLICED_TENURE_MS_MIN = 500
+
+/**
+ * How a tenure's calls have kept to their time. A round may use `renewFor` as a time slice, so its overrun ends the tenure,
+ * but fails only once it cannot be one.
+ *
+ * | state       | entered when                                                                  |
+ * |-------------|-------------------------------------------------------------------------------|
+ * | overrunning | a round outlasts `renewFor`                                                   |
+ * | sliced      | that round returns 'again' under its lease, which is a success                |
+ * | timedOut    | it ends otherwise or loses the lease, or any other call outlasts either limit |
+ */
+type Timing = 'inTime' | 'overrunning' | 'sliced' | 'timedOut'
 
 /** What a partition's earlier tenures mean for a new one. */
 export interface Inheritance {
@@ -68,7 +82,7 @@ export class Tenure<State> {
   #failures: number
   #ownFailures = 0
   #backoffMs: number
-  #hasTimedOut = false
+  #timing: Timing = 'inTime'
   #lastCallThrew = false
   #isIdle = false
   #callStartMs = 0
@@ -91,9 +105,19 @@ export class Tenure<State> {
   get token(): number {
     return this.lease.token
   }
-  /** Whether it counts toward the worker's share. */
+  /** Whether it counts toward the worker's share. One that `renewFor` has ended does until it fails or is released. */
   get kept(): boolean {
-    return this.lease.remainingMs() > 0 && !this.#ending.signal.aborted
+    const mayBeSlice = this.#timing === 'overrunning' || this.isSliced
+    return this.lease.remainingMs() > 0 && (mayBeSlice || !this.isEnding)
+  }
+  get isSliced(): boolean {
+    return this.#timing === 'sliced'
+  }
+  get isEnding(): boolean {
+    return this.#ending.signal.aborted
+  }
+  get #mayRun(): boolean {
+    return this.lease.remainingMs() > 0 && !this.isEnding
   }
   get inCall(): boolean {
     return this.#betweenCalls === null
@@ -130,9 +154,15 @@ export class Tenure<State> {
     )
   }
 
+  /** Fails an overrunning round that can no longer return under its lease. */
+  failIfOverrunLost(): void {
+    if (this.#timing === 'overrunning' && this.#grant.remainingMs() === 0) this.#timeOut()
+  }
+
   /** Resolves after the release. Never rejects. */
   async run(): Promise<void> {
     const grants = [this.#grant]
+    const startMs = this.#deps.clocks.monotonicMs()
     // After a handover or `close()` has aborted the signal, the lease can still be lost.
     const onLoss = (loss: LeaseLostError): void => this.#reportIfNew(loss)
     // The whole tenure is one piece of work, so that `close()` and `handover()` also wait for `cleanup`.
@@ -142,6 +172,8 @@ export class Tenure<State> {
       await this.#waitOutBackoff()
       await this.#runRounds()
       await this.#cleanUp()
+      const restMs = startMs + SLICED_TENURE_MS_MIN - this.#deps.clocks.monotonicMs()
+      if (this.isSliced && restMs > 0) await sleep(this.#deps, restMs, lost).catch(() => {})
     })
     // After a local expiry too: the cluster may still have the grant.
     const loss = await afterDrains(this.#deps, grants, 0, () => releaseAndFindLoss(this.lease))
@@ -162,12 +194,19 @@ export class Tenure<State> {
     const { name, token } = this.lease
     const isFromStalls = this.#grant.lossReport?.isFromStalls === true
     const timedOut = this.inCall && (loss.reason === 'expired' || isFromStalls)
-    if (timedOut && !this.#hasTimedOut) this.#owner.failed(this.#countFailure(TIMEOUT))
-    this.#hasTimedOut ||= timedOut
+    if (timedOut && this.#timing !== 'overrunning') this.#timeOut()
+    this.failIfOverrunLost()
     const unrenewed = timedOut && this.#args.renewForMs === null && !isFromStalls
     const detail = `the partition expired while its work was running. Unless the work hangs, set renewFor to the longest that a round may take`
     const error = unrenewed ? new LeaseLostError(name, token, 'expired', 'yes', detail) : loss
     this.#owner.report(error, this.partition)
+  }
+
+  #timeOut(): void {
+    if (this.#timing === 'timedOut') return
+    const undecidedMs = this.#timing === 'overrunning' ? this.#sinceCallStartMs - this.#args.renewForMs! : 0
+    this.#timing = 'timedOut'
+    this.#owner.failed({ ...this.#countFailure(TIMEOUT), undecidedMs })
   }
 
   /** An acquire gets the lowest free partition, so a partition in backoff stays held. */
@@ -177,13 +216,13 @@ export class Tenure<State> {
     // Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
     const isPolled = this.#backoffMs > errorBackoffMs(this.#failures)
     let endMs = clocks.monotonicMs() + this.#backoffMs
-    for (let polls = 0; this.kept; polls++) {
+    for (let polls = 0; this.#mayRun; polls++) {
       const ownMs = this.#owner.ownBackoffMs(partition, this.#grant.outcomes?.recorded !== undefined)
       this.#backoffMs = Math.max(0, endMs - clocks.monotonicMs(), ownMs)
       if (this.#backoffMs === 0) return
       if (polls === 0 && (isPolled || ownMs > 0)) this.#reportHangs(ownMs > 0)
       await sleep(this.#deps, Math.min(this.#backoffMs, BACKOFF_POLL_MS), this.#ending.signal).catch(() => {})
-      const groupMs = isPolled && this.kept ? await this.#owner.groupBackoffMs(partition).catch(() => null) : null
+      const groupMs = isPolled && this.#mayRun ? await this.#owner.groupBackoffMs(partition).catch(() => null) : null
       if (groupMs !== null) endMs = clocks.monotonicMs() + groupMs
     }
   }
@@ -211,7 +250,7 @@ export class Tenure<State> {
     const { token, ttlMs } = this.lease
     const idleMs = Math.min(IDLE_MS_MAX, ttlMs / 8)
     const minMs = Math.floor(ttlMs / 4)
-    while (this.kept) {
+    while (this.#mayRun) {
       let pauseMs = idleMs
       let hasCalled = false
       try {
@@ -219,13 +258,13 @@ export class Tenure<State> {
         await this.lease.ensure(minMs, { signal })
         await this.#deps.turns.next()
         // Other rounds may have blocked the event loop since `ensure()`.
-        if (!this.kept || this.lease.remainingMs() < minMs) continue
+        if (!this.#mayRun || this.lease.remainingMs() < minMs) continue
         hasCalled = true
         if ((await this.#step()) === 'again') pauseMs = 0
       } catch (error) {
         if (!isCausedByAbort(error, signal)) {
           this.#owner.report(error, this.partition)
-          if (hasCalled && !this.#hasTimedOut) this.#callFailed(error)
+          if (hasCalled && this.#timing !== 'timedOut') this.#callFailed(error)
         }
         pauseMs = backoffMs(this.#deps.session.seed, token | 0, this.#ownFailures || 1, RETRY_MS.max, RETRY_MS.base)
       } finally {
@@ -257,7 +296,7 @@ export class Tenure<State> {
     const { partition, lease } = this
     const { signal } = this.#ending
     if (this.#prepared === null) {
-      const state = (await this.#call(() => setup?.(partition, lease, signal))) as State
+      const state = (await this.#call('setup', () => setup?.(partition, lease, signal))) as State
       this.#prepared = { state, atMs: this.#deps.clocks.monotonicMs() }
       return 'again'
     }
@@ -267,12 +306,12 @@ export class Tenure<State> {
     const context = currentContext()
     const unsubscribe = onAbort(signal, () => context.runInAsyncScope(() => round.abort(signal.reason)))
     try {
-      const decision = await this.#call(() => work(partition, lease, round.signal, state))
+      const decision = await this.#call('round', () => work(partition, lease, round.signal, state))
       if (decision === 'stop') this.#owner.stop()
       else if (decision !== 'again' && decision !== 'idle' && !signal.aborted)
         throw invalidArgument(`the work must return 'again', 'idle' or 'stop', not ${describe(decision)}`)
       this.#isIdle = decision === 'idle'
-      if (!this.#hasTimedOut) this.#roundSucceeded(this.#deps.clocks.monotonicMs() - atMs)
+      if (this.#timing !== 'timedOut') this.#roundSucceeded(this.#deps.clocks.monotonicMs() - atMs)
       return decision === 'idle' ? 'idle' : 'again'
     } finally {
       unsubscribe()
@@ -283,8 +322,8 @@ export class Tenure<State> {
     this.#failures = 0
     this.#ownFailures = 0
     this.#grant.outcomes?.succeeded()
-    // Work that only ends on its signal says nothing about the worker.
-    if (!this.#ending.signal.aborted) this.#owner.succeeded(this.partition, ranMs, !this.#isIdle)
+    // Work that only ends for a move or a shutdown says nothing about the worker.
+    if (!this.isEnding || this.isSliced) this.#owner.succeeded(this.partition, ranMs, !this.#isIdle)
   }
 
   async #cleanUp(): Promise<void> {
@@ -296,7 +335,7 @@ export class Tenure<State> {
     if (permits !== null) await permits.take(this)
     await this.#deps.turns.next()
     try {
-      await this.#call(() => cleanup(this.partition, this.lease, state))
+      await this.#call('cleanup', () => cleanup(this.partition, this.lease, state))
     } catch (error) {
       this.#owner.report(error, this.partition)
     } finally {
@@ -305,9 +344,12 @@ export class Tenure<State> {
     }
   }
 
-  async #call<T>(call: () => Promise<T> | T): Promise<T> {
+  async #call<T>(kind: 'setup' | 'round' | 'cleanup', call: () => Promise<T> | T): Promise<T> {
     const { renewForMs } = this.#args
-    const onLimit = (loss: LeaseLostError): void => this.#interrupt(loss)
+    const onLimit = (loss: LeaseLostError): void => {
+      if (kind === 'round') this.#timing = 'overrunning'
+      this.#interrupt(loss)
+    }
     this.#betweenCalls!.stop()
     this.#betweenCalls = null
     const renewal = renewForMs === null ? null : new BoundedRenewal(this.#deps, this.#grant, renewForMs, onLimit)
@@ -316,10 +358,13 @@ export class Tenure<State> {
     try {
       const result = await call()
       this.#lastCallThrew = false
+      this.failIfOverrunLost()
+      if (this.#timing === 'overrunning' && result === 'again') this.#timing = 'sliced'
       return result
     } finally {
       // A call that blocked the event loop ends before the timer of an expiry can fire.
       this.#grant.expireIfDue()
+      if (this.#timing === 'overrunning') this.#timeOut()
       renewal?.stop()
       this.#betweenCalls = renewUntilStopped(this.#deps, this.#grant)
     }

@@ -15,7 +15,7 @@ import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
 import { currentContext } from '../util/context.js'
-import { BATCH_MAX, Group, standbyError } from './group.js'
+import { BATCH_MAX, CrashWait, Group, standbyError } from './group.js'
 import { HangingCalls } from './hanging-calls.js'
 import { type FailedTenure, Health } from './health.js'
 import type { PartitionArgs } from './options.js'
@@ -43,6 +43,8 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   /** Identifies the error of the last poll, so that a lasting condition is reported once. */
   #problem: string | null = null
   readonly #stopping = new AbortController()
+  /** Ends the pause after the current poll. */
+  #wakeUp = new AbortController()
   #failure: { readonly error: unknown } | null = null
   readonly #errors: ErrorReporter<[error: unknown, partition: number | null]>
   /** The caller's context, for the listeners of the work's signals. */
@@ -53,10 +55,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     this.#args = args
     this.permits = args.concurrency === undefined ? null : new Permits(args.concurrency)
     this.#group = new Group(deps, args, this.#stopping.signal)
-    const warn = (error: unknown, partition: number | null): void => {
-      const detail = error instanceof LeaseholdError ? error.message : ((error as Error)?.stack ?? String(error))
-      deps.warn(`${partition === null ? 'partitions' : `partition ${partition}`} of ${args.name}: ${detail}`)
-    }
+    const warn = (error: unknown, partition: number | null): void => this.#warn(error, partition)
     this.#errors = new ErrorReporter(args.onError ?? warn, (thrown) => this.#fail(thrown))
   }
 
@@ -68,6 +67,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     if (this.#args.signal?.aborted) this.stop()
     if (closing.signal.aborted) onClose()
     for (let poll = 1; !signal.aborted; poll++) {
+      this.#wakeUp = new AbortController()
       try {
         const wantsMore = await this.#balance()
         this.#problem = null
@@ -75,7 +75,9 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       } catch (error) {
         if (!signal.aborted) this.#pollFailed(error)
       }
-      await sleep(this.#deps, pollMs(this.#group.size, jitter(session.seed, poll, 0)), signal).catch(() => {})
+      await sleep(this.#deps, pollMs(this.#group.size, jitter(session.seed, poll, 0)), this.#wakeUp.signal).catch(
+        () => {},
+      )
     }
     await Promise.all([this.#group.leave(), this.#waitForTenures()])
     for (const remove of listeners) remove()
@@ -98,18 +100,27 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   }
 
   failed(tenure: FailedTenure): void {
-    this.#health.failed(tenure, this.#nowMs)
+    // An overrun fails as of `renewFor`, so the poll that may make the worker leave is overdue.
+    const { undecidedMs = 0 } = tenure
+    this.#health.failed(tenure, this.#nowMs - undecidedMs)
+    if (undecidedMs > 0) this.#wakeUp.abort()
     if (tenure.cause === TIMEOUT) this.#timedOutMs = this.#nowMs
   }
 
   stop(): void {
     if (this.#stopping.signal.aborted) return
     this.#stopping.abort()
+    this.#wakeUp.abort()
     this.#context.runInAsyncScope(() => this.#endTenures('is being released, because its worker is stopping'))
   }
 
   report(error: unknown, partition: number | null): void {
     this.#errors.report(error, partition)
+  }
+
+  #warn(error: unknown, partition: number | null): void {
+    const detail = error instanceof LeaseholdError ? error.message : ((error as Error)?.stack ?? String(error))
+    this.#deps.warn(`${partition === null ? 'partitions' : `partition ${partition}`} of ${this.#args.name}: ${detail}`)
   }
 
   get #nowMs(): number {
@@ -152,6 +163,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   #trackHangs(): void {
     for (const tenure of this.#tenures) {
       if (!tenure.hangs) continue
+      tenure.failIfOverrunLost()
       this.#tenures.delete(tenure)
       this.#hanging.add(tenure, this.#nowMs)
     }
@@ -162,7 +174,9 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
 
   /** Throws, since the worker then stands by. */
   async #leave(reason: FailedTenure): Promise<never> {
-    const times = this.#health.leave(reason, this.#nowMs, this.#turnMs)
+    // The wait for an overrunning round counts toward the turn, up to one poll.
+    const turnMs = this.#turnMs - Math.min(reason.undecidedMs ?? 0, pollMs(this.#group.size, 1))
+    const times = this.#health.leave(reason, this.#nowMs, turnMs)
     const { cause } = reason
     this.#endTenures('is being released, because nothing succeeds on its worker')
     await this.#group.leave(times === 0 ? undefined : { cause, times })
@@ -190,11 +204,12 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   }
 
   /**
-   * Prefers partitions that have failed here, then those that can move at once, and then the newest. One that has failed
-   * only elsewhere goes last, so that it gets its turn here.
+   * Prefers tenures that are ending anyway, then partitions that have failed here, then those that can move at once, and
+   * then the newest. One that has failed only elsewhere goes last, so that it gets its turn here.
    */
   #shed(kept: readonly Tenure<State>[], excess: number): void {
-    const rank = ({ partition, failing, failedHere, inCall }: Tenure<State>): number => {
+    const rank = ({ partition, isEnding, failing, failedHere, inCall }: Tenure<State>): number => {
+      if (isEnding) return -1
       if (!failing) return inCall ? 2 : 1
       return (failedHere || this.#health.failuresOf(partition) > 0) && !inCall ? 0 : 3
     }
@@ -213,6 +228,8 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     if (this.#stopping.signal.aborted) tenure.end('is being released, because its worker is stopping')
     void tenure.run().then(() => {
       this.#tenures.delete(tenure)
+      // An acquire gets the lowest free partition, so the highest would starve if others were always free.
+      if (tenure.isSliced) this.#wakeUp.abort()
       // The call was only slow, as behind a table lock.
       if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) health.endAbsence(this.#nowMs)
     })
@@ -240,8 +257,10 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       return
     }
     const problem = error.code === 'LEASE_HELD' ? error.message : error.code
-    if (problem !== this.#problem) this.report(error, null)
+    if (problem === this.#problem) return
     this.#problem = problem
+    if (error instanceof CrashWait) this.#warn(error, null)
+    else this.report(error, null)
   }
 
   #fail(error: unknown): void {

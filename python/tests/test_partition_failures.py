@@ -3,13 +3,14 @@
 import asyncio
 import errno
 import math
+import re
 import threading
 import time
 import unittest
 from types import SimpleNamespace
 from unittest import mock
 
-from support import HANG, until
+from support import HANG, Stub, forward, response, until
 from test_partitions import PartitionCase, expire
 
 from leasehold._leases.outcomes import TIMEOUT
@@ -22,7 +23,7 @@ def refuse(*_):
     raise ConnectionRefusedError(errno.ECONNREFUSED, "password=secret")
 
 
-class Failures(PartitionCase):
+class FailureCase(PartitionCase):
     def slot(self, partition):
         return next((one for one in self.member.job(self.name)["slots"] if one["slot"] == partition), {})
 
@@ -33,6 +34,8 @@ class Failures(PartitionCase):
         lease.release()
         unblock.wait()
 
+
+class Failures(FailureCase):
     def test_three_failures_end_the_tenure_and_the_next_starts_afresh_after_a_backoff(self):
         calls = []
 
@@ -156,7 +159,7 @@ class Failures(PartitionCase):
         joined = threading.Event()
 
         def work(partition, lease, ending, state):
-            return ending.wait() and "again" if joined.is_set() else "idle"
+            return ending.wait() and "idle" if joined.is_set() else "idle"
 
         slow = self.start(work, count=1, renew_for=0.05)
         until(lambda: slow.owned)
@@ -175,10 +178,151 @@ class Failures(PartitionCase):
         until(lambda: first.owned)
         self.member.api("PUT", f"/v1/leases/{workers}", holder="crashes", ttlMs=1000, slots=1000, record="workers")
         until(lambda: self.member.api("GET", f"/v1/leases/{workers}/backoff?slot=0")["backoffMs"])
-        second = self.start(count=2)
-        second.reported("a worker has just crashed, so new ones join after 2 s")
+        with self.assertLogs("leasehold", "WARNING") as logs:
+            second = self.start(count=2)
+            until(lambda: "a worker has just crashed, so new ones join after 2 s" in str(logs.output))
+        self.assertEqual(self.held(), [2, 1])
         first.stop.set()
         until(lambda: len(second.owned) == 2)
+        self.assertEqual(second.errors, [])
+
+
+class TimeSlices(PartitionCase):
+    """Rounds that outlast `renew_for`."""
+
+    def test_a_round_that_returns_again_under_its_lease_does_not_fail(self):
+        def work(partition, lease, ending):
+            tokens.add(lease.token)
+            return ending.wait() and "again"
+
+        async def async_work(partition, lease, ending):
+            tokens.add(lease.token)
+            return await ending.wait() and "again"
+
+        tokens = set()
+        for kind, concurrency in (work, None), (async_work, 1):
+            tokens.clear()
+            # Without `setup` and `cleanup`, which the shortest limit would also apply to.
+            options = {"count": 3, "renew_for": 0.001, "concurrency": concurrency, "setup": None, "cleanup": None}
+            workers = [self.start(kind, **options) for _ in range(2)]
+            until(lambda: len(tokens) >= 30)
+            for worker in workers:
+                worker.stop.set()
+            for worker in workers:
+                worker.done.result(HANG)
+                self.assertEqual([error for error in worker.errors if "longer than renew_for" not in error], [])
+            self.assertEqual((self.member.job(self.name)["failures"], self.member.last_error(self.name)), (0, None))
+
+    def test_the_next_slice_does_not_wait_for_a_poll(self):
+        def work(partition, lease, ending):
+            started.append(time.monotonic())
+            return ending.wait() and ("again" if len(started) < 3 else "stop")
+
+        started = []
+        self.enter(mock.patch("leasehold._partitions.shares._POLL_MIN", 10 * HANG))
+        self.enter(mock.patch("leasehold._partitions.tenure._SLICED_TENURE_MIN", 0.2))
+        begin = time.monotonic()
+        self.start(work, count=1, renew_for=0.001, setup=None, cleanup=None).done.result(HANG)
+        self.assertGreater(started[2] - begin, 0.39, "very short slices are paced")
+
+    def overrun(self, end):
+        """Starts a worker and a standby. The first round then outlasts `renew_for`, and continues with `end`."""
+
+        def work(partition, lease, ending, state):
+            if self.lease is not None:
+                return "idle"
+            self.lease = lease
+            until(lambda: self.held() == [1, 2])
+            lease._grant.watch._latest.renew_until = 0
+            lease._grant.watch.update()
+            ending.wait()
+            return end()
+
+        self.lease = None
+        worker = self.start(work, count=1, renew_for=365 * 86400)
+        until(lambda: self.lease)
+        self.standby = self.start(count=1)
+        return worker
+
+    def test_a_late_slice_keeps_its_worker_in_the_group_and_ends_its_tenure(self):
+        def after_two_polls():
+            seen = reads.call_count
+            until(lambda: sum(call.args[0] is reads.call_args_list[0].args[0] for call in reads.mock_calls[seen:]) > 2)
+            return "again"
+
+        reads = self.enter(mock.patch.object(Group, "workers", autospec=True, side_effect=Group.workers))
+        worker = self.overrun(after_two_polls)
+        until(lambda: max(list(worker.owned), default=0) > self.lease.token)
+        self.assertEqual((len(worker.owned), len(worker.errors), self.member.last_error(self.name)), (1, 1, None))
+        self.assertIn("longer than renew_for", worker.errors[0])
+
+    def test_any_other_overrun_fails(self):
+        def lose():
+            expire(self.lease)
+            return "again"
+
+        def hang():
+            expire(self.lease)
+            until(lambda: self.held() == [1, 1])
+
+        self.enter(mock.patch("leasehold._partitions.health._ABSENCE", (600,)))
+        self.enter(mock.patch("leasehold._leases.watch.log"))
+        for end in lambda: None, refuse, lose, hang:
+            self.name += "x"
+            worker = self.overrun(end)
+            worker.reported("has left the group")
+            until(lambda: self.standby.owned)
+            self.assertEqual(self.member.last_error(self.name), "timeout")
+
+    def test_a_setup_that_outlasts_renew_for_fails_whatever_it_returns(self):
+        self.start(count=1, renew_for=0.001, setup=lambda partition, lease, ending: ending.wait() and "again")
+        until(lambda: self.member.last_error(self.name) == "timeout")
+
+
+class BehindAProxy(FailureCase):
+    """The proxy lists only the routes that 0.5.0 used."""
+
+    def use_proxy(self, refusal):
+        def handle(request):
+            path = request.split(b" ")[1]
+            return refusal if re.search(rb"/(backoff|hang|session)", path) else forward(self.member, request)
+
+        self.proxy = Stub(self, handle, close_after_response=True)
+        self.client = self.connect(self.proxy.url, timeout=2)
+
+    def test_a_worker_joins_a_running_group(self):
+        first = self.start(count=2)
+        pages = [response(status, "denied") for status in (302, 401, 403, 404, 405, 501)]
+        for refusal in *pages, response(403, {"code": "AccessDenied"}):
+            until(lambda: len(first.owned) == 2)
+            self.use_proxy(refusal)
+            second = self.start(count=2)
+            until(lambda one=second: one.owned or one.errors or one.done.done())
+            self.assertEqual((len(second.owned), second.errors), (1, []), refusal)
+            second.stop.set()
+            second.done.result(HANG)
+
+    def test_a_worker_returns_after_it_has_left(self):
+        self.start(count=2)
+        until(lambda: self.held() == [2, 1])
+        self.use_proxy(response(404, "not found"))
+        worker = self.start(lambda *_: "idle" if "has left" in str(worker.errors) else refuse(), count=2)
+        worker.reported("has left the group")
+        until(lambda: self.held() == [2, 2] or "not from a Leasehold member" in str(worker.errors))
+        self.assertNotIn("not from a Leasehold member", str(worker.errors))
+
+    def test_a_worker_bounds_its_hanging_calls_by_itself(self):
+        unblock, tries = threading.Event(), []
+
+        def work(partition, lease, ending, state):
+            tries.append(lease.token)
+            self.hang(lease, unblock, lambda: sum(b"/hang" in one for one in self.proxy.requests) >= len(tries))
+
+        self.use_proxy(response(405, "not allowed"))
+        worker = self.start(work, count=1)
+        self.addCleanup(unblock.set)
+        worker.reported("several calls for partition 0 still hang")
+        self.assertEqual(len(tries), 3)
 
 
 class Rules(unittest.TestCase):

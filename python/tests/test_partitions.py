@@ -36,6 +36,7 @@ class PartitionCase(Case):
             "tenure._IDLE_MAX": 0.02,
             "tenure._RETRY_BASE": 0.01,
             "tenure._POLL": 0.02,
+            "tenure._SLICED_TENURE_MIN": 0.02,
             "worker._TICK": 0.005,
             "group.CLEANUP_TIMEOUT": HANG,
         }.items():
@@ -130,6 +131,20 @@ class Balance(PartitionCase):
         self.client = self.connect(member.url, ca=ca, cert=files / "search.crt", key=files / "search.key")
         self.assertIsNotNone(self.client.get(workers))
         self.fails("FORBIDDEN", self.start(count=1).done.result, HANG)
+
+    def test_lease_hold_is_enough_to_join_a_running_group_and_to_report_a_hang(self):
+        def work(partition, lease, ending, state):
+            expire(lease)
+            until(lambda: any(slot["hangingCalls"] for slot in member.job(self.name)["slots"]))
+            return "stop"
+
+        member, files, _ = secure_member()
+        ca, rules = files / "ca.crt", [{"prefix": self.name, "verbs": ["lease:hold"]}]
+        member.api("PUT", f"/v1/access/roles/{self.name}", rules=rules, principals=["cert:search"])
+        self.client = self.connect(member.url, ca=ca, cert=files / "search.crt", key=files / "search.key")
+        self.client.acquire(f"{self.name}/workers", ttl=600, slots=1000, meta='{"count":2}')
+        self.start(work, count=2).done.result(HANG)
+        self.assertIsNotNone(member.last_error(self.name))
 
 
 class Calls(PartitionCase):

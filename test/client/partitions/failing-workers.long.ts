@@ -1,5 +1,6 @@
 /** Work that fails in ways that hide whether the worker or the partition is at fault. */
 import { once } from 'node:events'
+import { createClient } from '@leasehold/client'
 import { hang, testFleet } from './fleet.js'
 
 const fail = (): Promise<never> => Promise.reject(new Error('failed'))
@@ -99,3 +100,23 @@ for (const [others, work, waits] of [
     },
   )
 }
+
+testFleet('the wait after a crash is logged once, and does not go to onError', async (t, fleet, cluster) => {
+  await fleet.start(2, { count: 2 })
+  fleet.workers[1]!.machine.kill()
+  await cluster.advance(15_000)
+  const [machine, warnings, errors] = [cluster.machine(), [] as string[], [] as unknown[]]
+  const client = createClient(
+    { endpoints: ['http://member.test:7420'] },
+    {
+      clocks: machine.clocks(),
+      dial: cluster.network.dialler(machine, () => cluster.member),
+      randomBytes: (count) => cluster.random.bytes(count),
+      warn: (warning) => warnings.push(warning),
+    },
+  )
+  await cluster.until(client.partitions('orders', { count: 2, onError: (error) => errors.push(error) }, () => 'stop'))
+  await cluster.until(client.close())
+  const wait = 'partitions of orders: this worker stands by: a worker has just crashed, so new ones join after 20 s'
+  t.same([warnings, errors], [[wait], []])
+})

@@ -47,8 +47,15 @@ class Backoff(NamedTuple):
     """If the latest round failed, the fencing token under which it ran."""
 
 
-def standby_error(why: str) -> LeaseHeldError:
-    return LeaseHeldError(f"this worker stands by: {why}")
+class CrashWaitError(LeaseHeldError):
+    """A new worker's wait after a crash.
+
+    It is only logged: if `on_error` raised it, the worker would exit before it has waited, and so would every restart.
+    """
+
+
+def standby_error(why: str, kind: type[LeaseHeldError] = LeaseHeldError) -> LeaseHeldError:
+    return kind(f"this worker stands by: {why}")
 
 
 async def _release(grant: Grant) -> bool:
@@ -75,6 +82,8 @@ class Group:
         self._releases = Lane(_IN_FLIGHT_MAX)
         self.size = 0
         """The holders of `NAME/workers` at the last read."""
+        self.bounds_hangs = True
+        """False once a route is missing that the cluster needs to bound this worker's hanging calls."""
 
     async def join(self) -> int:
         """Joins unless this worker is a member. Returns the token of its membership."""
@@ -94,6 +103,7 @@ class Group:
             why = full if self.size >= GROUP_SIZE_MAX else "is in use as another lease"
             raise standby_error(f"{self._workers_name} {why}")
         self._new_since, self._has_records = None, self._membership.outcomes is not None
+        self.bounds_hangs = True  # The members or the proxy may have changed.
         return self._membership.token
 
     async def leave(self, cause: Cause | None = None, times: int = 0) -> None:
@@ -127,8 +137,10 @@ class Group:
         with lock():
             body = {"slot": partition, "token": token, "ttlMs": math.ceil(self._hang_reports.pop(token) * 1000)}
         path = f"{path_of('leases', self._options.name)}/hang"
+        call = Call("POST", path, body, final=("UPGRADE_PENDING",), optional_route=True, background=True)
         try:
-            run(self._transport.send(Call("POST", path, body, final=("UPGRADE_PENDING",), background=True)))
+            if run(self._transport.send(call)).code == "ROUTE_NOT_FOUND":
+                self.bounds_hangs = False
         except LeaseholdError as error:
             log.debug("reporting a hanging call of %s failed: %s", self._options.name, error)
 
@@ -232,15 +244,16 @@ class Group:
         """Raises while a new worker must wait after a crash. Each start of a crashing worker would take a share."""
         delay = (await self._read_backoff(self._workers_name, 0)).seconds
         if time.monotonic() - since < delay:
-            raise standby_error(f"a worker has just crashed, so new ones join after {delay:g} s")
+            raise standby_error(f"a worker has just crashed, so new ones join after {delay:g} s", CrashWaitError)
 
     async def _read_backoff(self, name: str, slot: int) -> Backoff:
         if not self._has_records:
             return Backoff()
         path = f"{path_of('leases', name)}/backoff?slot={slot}"
-        call = Call("GET", path, expect=("backoffMs", "failedToken"), superseded=self._is_stopping)
+        call = Call("GET", path, expect=("backoffMs", "failedToken"), optional_route=True, superseded=self._is_stopping)
         reply = await self._transport.send(call)
-        if reply.code == "ROUTE_NOT_FOUND":  # The member is older than 0.6.0.
+        if reply.code == "ROUTE_NOT_FOUND":  # The member is older than 0.6.0, or a proxy does not list the route.
+            self.bounds_hangs = False
             return Backoff()
         if reply.code is not None:
             raise reply.error()

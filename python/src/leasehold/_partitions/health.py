@@ -35,6 +35,8 @@ class FailedTenure:
     cause: Cause
     call_seconds: float
     """How long its last call took."""
+    undecided: float = 0.0
+    """For how long after `renew_for` that call could still have been a time slice."""
 
 
 class KeptTenure(Protocol):

@@ -27,7 +27,7 @@ class Reporter:
     def add(self, error: Exception, partition: int | None) -> None:
         """Any thread may call it."""
         if self._options.on_error is None or self._closed:
-            self._log(error, partition)
+            self.log(error, partition)
         else:
             self._queue.append((error, partition))
 
@@ -50,7 +50,7 @@ class Reporter:
             await self._jobs.guard(partial(self._options.on_error, *self._queue.popleft()))
         self._running = False
 
-    def _log(self, error: Exception, partition: int | None) -> None:
+    def log(self, error: Exception, partition: int | None) -> None:
         what = "partitions" if partition is None else f"partition {partition}"
         trace = None if isinstance(error, LeaseholdError) else error
         log.warning("%s of %s: %s", what, self._options.name, error, exc_info=trace)

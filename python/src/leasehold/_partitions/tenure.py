@@ -15,6 +15,7 @@ import contextlib
 import math
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Literal, Protocol
 
 from .._leases.outcomes import TIMEOUT, Cause, Recorded, cause_of
@@ -37,6 +38,18 @@ _FAILURES_MAX = 3
 _LONG_CALL = 300.0  # A call that raises after this long, such as a stream that is dropped, starts a new count.
 _RETRY_BASE, _RETRY_MAX = 0.5, 2.0
 _POLL = 1.0  # How often a tenure that waits for hanging calls checks on them.
+_SLICED_TENURE_MIN = 0.5  # A slice's partition is acquired again at once, so this bounds the rate of those requests.
+
+_Timing = Literal["in time", "overrunning", "sliced", "timed out"]
+"""How a tenure's calls have kept to their time. A round may use `renew_for` as a time slice, so its overrun ends the
+tenure, but fails only once it cannot be one.
+
+| state       | entered when                                                                  |
+|-------------|-------------------------------------------------------------------------------|
+| overrunning | a round outlasts `renew_for`                                                  |
+| sliced      | that round returns "again" under its lease, which is a success                |
+| timed out   | it ends otherwise or loses the lease, or any other call outlasts either limit |
+"""
 
 
 class Owner(Protocol):
@@ -93,19 +106,36 @@ class Tenure:
         self._own_failures = 0  # How many of them were in this tenure.
         self._backoff_end: float | None = time.monotonic() + inherited.backoff  # None once it is over.
         self._backoff = inherited.backoff  # What was left of it at the last check.
-        self._has_timed_out = False
+        self._timing: _Timing = "in time"
         self._has_reported_loss = False
         self.last_call_returned = False
         """Whether the last call of `setup` or the work ended without an exception or a cancellation."""
         self._canceled = False
+        self._started_at = time.monotonic()
         self._call_started_at = 0.0
         self.is_idle = False
         """Whether its latest round returned "idle"."""
 
     @property
     def kept(self) -> bool:
-        """Whether it counts toward the worker's share."""
-        return not self._ended and not self._ending.is_set() and self.grant.remaining() > 0
+        """Whether it counts toward the share. One that `renew_for` has ended does until it fails or is released."""
+        return (self._timing in ("overrunning", "sliced") or not self.is_ending) and self.grant.remaining() > 0
+
+    @property
+    def is_sliced(self) -> bool:
+        return self._timing == "sliced"
+
+    @property
+    def is_ending(self) -> bool:
+        return self._ended or self._ending.is_set()
+
+    @property
+    def _may_run(self) -> bool:
+        return not self.is_ending and self.grant.remaining() > 0
+
+    @property
+    def _in_round(self) -> bool:
+        return self.in_call and self._has_called and (self._prepared or self._options.setup is None)
 
     @property
     def in_call(self) -> bool:
@@ -165,6 +195,9 @@ class Tenure:
             if self._options.cleanup is not None and self._prepared and not self._worker.forked:
                 await self._attempt(self._prepare_cleanup)
                 await self._attempt(self._clean_up)
+            if self.is_sliced and not self._worker.is_stopping():
+                self.release_permit()
+                await self._attempt(self._pace_slices)
         finally:
             self.release_permit()
             self.grant.watch.end_work()
@@ -174,20 +207,26 @@ class Tenure:
 
     def _on_loss(self, loss: LeaseLostError) -> None:
         with lock():
-            self._count_timeout()
+            self.update_timing()
             is_new, self._has_reported_loss = not self._has_reported_loss, True
             self._ended = True
         if is_new and loss.reason not in ("released", "forked"):
             self._worker.lost(self, loss)
         self.end()
 
-    def _count_timeout(self) -> bool:
-        """Returns whether the running call has just been found to have timed out. The caller holds the lock."""
-        if self._has_timed_out or self._call_began != "under the lease" or not self.grant.watch.has_timed_out():
-            return False
-        self._has_timed_out = True
-        self._worker.failed(self._count_failure(TIMEOUT))
-        return True
+    def update_timing(self) -> bool:
+        """Returns whether the running call has just been found to have outlasted a limit. The caller holds the lock."""
+        was_in_time = self._timing in ("in time", "sliced") and self._call_began == "under the lease"
+        if is_new := was_in_time and self.grant.watch.has_timed_out():
+            self._timing = "overrunning"
+        if self._timing == "overrunning" and (not self._in_round or self.grant.remaining() == 0):
+            self._time_out()
+        return is_new
+
+    def _time_out(self) -> None:
+        undecided = max(0.0, self.call_seconds - (self._options.renew_for or math.inf)) if self._in_round else 0.0
+        self._timing = "timed out"
+        self._worker.failed(replace(self._count_failure(TIMEOUT), undecided=undecided))
 
     def _call_failed(self, error: Exception) -> None:
         cause = cause_of(error, self.grant.transport.record_error_messages)
@@ -216,14 +255,14 @@ class Tenure:
                 await step()
             except asyncio.CancelledError as cancellation:
                 await self._jobs.absorb_cancellation()
-                if self.kept:
+                if self._may_run:
                     raise RuntimeError("the work, or something that it awaited, was canceled") from cancellation
         except WrongKindError as error:
             self._worker.fail(error)
         except Exception as error:
             if not self._is_interruption(error):
                 self._worker.report(error, self.partition)
-                if self._has_called and not self._has_timed_out:
+                if self._has_called and self._timing != "timed out":
                     self._call_failed(error)
             self._pause = jitter.uniform(0, min(_RETRY_MAX, _RETRY_BASE * 2 ** max(0, self._own_failures - 1)))
         except asyncio.CancelledError:
@@ -237,7 +276,7 @@ class Tenure:
         """An acquire gets the lowest free partition, so a partition in backoff stays held."""
         # Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
         is_polled, is_first = self._backoff > error_backoff(self._failures), True
-        while self._backoff_end is not None and self.kept:
+        while self._backoff_end is not None and self._may_run:
             own = self._worker.own_backoff(self.partition, bool(self.grant.outcomes and self.grant.outcomes.recorded))
             self._backoff = max(0.0, self._backoff_end - time.monotonic(), own)
             if self._backoff == 0:
@@ -246,7 +285,7 @@ class Tenure:
                 self._report_hangs(are_own=own > 0)
             is_first = False
             await self._wakeup.wait(min(self._backoff, _POLL))
-            if is_polled and self.kept:
+            if is_polled and self._may_run:
                 with contextlib.suppress(LeaseholdError, SupersededError):
                     backoff = await self._worker.group.backoff_of(self.partition)
                     self._backoff_end = time.monotonic() + backoff.seconds
@@ -290,7 +329,7 @@ class Tenure:
             if self._worker.is_stopping():
                 break
             with self._worker.gate, lock():
-                if not self.kept:
+                if not self._may_run:
                     break
                 if grant.remaining() >= (grant.ttl / 2 if renews_early else needed):
                     self._begin_call()
@@ -307,14 +346,15 @@ class Tenure:
             self._worker.stop()
         elif decision == "idle":
             self._pause = min(_IDLE_MAX, self.grant.ttl / 8)
-        elif decision != "again" and self.kept:
+        elif decision != "again" and self._may_run:
             raise InvalidArgumentError(f'the work must return "again", "idle" or "stop"; got {decision!r:.80}')
         self.is_idle = decision == "idle"
-        if not self._has_timed_out and not self._worker.forked:
+        if self._timing != "timed out" and not self._worker.forked:
             with self._worker.gate, lock():
                 self._failures = self._own_failures = 0
                 self.grant.log_success()
-                if self.kept:  # Work that only ends when it is asked to says nothing about the worker.
+                # Work that only ends for a move or a shutdown says nothing about the worker.
+                if self._may_run or self.is_sliced:
                     self._worker.succeeded(self.partition, time.monotonic() - self._prepared_at, not self.is_idle)
 
     async def _prepare_cleanup(self) -> None:
@@ -339,6 +379,10 @@ class Tenure:
         except Exception as error:
             self._worker.report(error, self.partition)
 
+    async def _pace_slices(self) -> None:
+        if (rest := self._started_at + _SLICED_TENURE_MIN - time.monotonic()) > 0:
+            await self.grant.transport.runtime.sleep(rest)
+
     def _begin_call(self) -> None:
         self.grant.watch.replace_work(NO_CALL, self._work)
         self._call_started_at = time.monotonic()
@@ -346,8 +390,10 @@ class Tenure:
 
     async def _call(self, callback: Callback, *args: object) -> object:
         """Follows `_begin_call`, with no wait between them."""
+        returned_again = False
         try:
             result = await callback(self.partition, self._lease, *args)
+            returned_again = isinstance(result, str) and result == "again"
             if self._has_called:
                 self.last_call_returned = not self._canceled
             return result
@@ -355,7 +401,11 @@ class Tenure:
             if not self._worker.forked:  # In a child, the gate may be held by a thread that it did not inherit.
                 with self._worker.gate, lock():
                     # A call that holds the GIL, or finds the loss itself, ends before the timer has signaled it.
-                    loss = self.grant.watch.signal() if self._count_timeout() else None
+                    loss = self.grant.watch.signal() if self.update_timing() else None
+                    if self._timing == "overrunning" and returned_again:
+                        self._timing = "sliced"
+                    elif self._timing == "overrunning":
+                        self._time_out()
                     self._call_began = None
                     self.grant.watch.replace_work(self._work, NO_CALL)
                 if loss is not None:
@@ -364,5 +414,5 @@ class Tenure:
     def _is_interruption(self, error: Exception) -> bool:
         """Work that raises because its tenure is ending has not failed."""
         if isinstance(error, LeaseLostError):
-            return error.token == self.grant.token and not self.kept
+            return error.token == self.grant.token and not self._may_run
         return isinstance(error, LeaseholdError) and error.code == "CLOSED" and self.grant.transport.closed

@@ -23,7 +23,7 @@ from .._transport.lanes import Lane
 from .._transport.transport import CLEANUP_TIMEOUT, Transport
 from ..errors import LeaseholdError, LeaseLostError, is_transient
 from ..lease import Grant
-from .group import BATCH_MAX, Group, standby_error
+from .group import BATCH_MAX, CrashWaitError, Group, standby_error
 from .hanging_calls import HangingCalls
 from .health import FailedTenure, Health
 from .jobs import AsyncioJobs, Jobs
@@ -116,7 +116,7 @@ class Worker:
     def own_backoff(self, partition: int, is_recorded: bool) -> float:
         """How long the partition must not run because of this worker's own hanging calls."""
         with lock():
-            return self._hanging.backoff(partition, time.monotonic(), is_recorded)
+            return self._hanging.backoff(partition, time.monotonic(), is_recorded and self.group.bounds_hangs)
 
     def succeeded(self, partition: int, ran: float, is_busy: bool) -> None:
         """A round has succeeded, `ran` seconds after the tenure's setup."""
@@ -128,7 +128,10 @@ class Worker:
 
     def failed(self, tenure: FailedTenure) -> None:
         with lock():
-            self._health.failed(tenure, time.monotonic())
+            # An overrun fails as of `renew_for`, so the poll that may make the worker leave is overdue.
+            self._health.failed(tenure, time.monotonic() - tenure.undecided)
+            if tenure.undecided > 0:
+                self._poll_wakeup.set()
             if tenure.cause is TIMEOUT:
                 self._timed_out_at = time.monotonic()
 
@@ -221,9 +224,13 @@ class Worker:
         if not is_transient(error):
             raise error
         problem = str(error) if error.code == "LEASE_HELD" else error.code
-        if problem != self._problem:
-            self.report(error, None)
+        if problem == self._problem:
+            return
         self._problem = problem
+        if isinstance(error, CrashWaitError):
+            self._reporter.log(error, None)
+        else:
+            self.report(error, None)
 
     @property
     def _turn(self) -> float:
@@ -244,7 +251,9 @@ class Worker:
             kept = [tenure for tenure in self._tenures if tenure.kept]
             may_work = any(not tenure.failing for tenure in kept)
             failed = self._health.reason_to_leave(kept) if len(workers) > 1 else None
-            reason = self._health.leave(failed, time.monotonic(), self._turn) if failed else None
+            # The wait for an overrunning round counts toward the turn, up to one poll.
+            turn = self._turn - min(failed.undecided if failed else 0.0, poll_seconds(self.group.size, 1))
+            reason = self._health.leave(failed, time.monotonic(), turn) if failed else None
         if reason is not None:
             self._end_tenures()
             await self.group.leave(*reason)
@@ -267,6 +276,7 @@ class Worker:
             now = time.monotonic()
             for tenure in self._tenures:
                 if tenure.hangs:
+                    tenure.update_timing()  # The loss signal comes only once, and may have come at `renew_for`.
                     tenure.release_permit()
                     if tenure not in self._hung:
                         self._hung.add(tenure)
@@ -293,12 +303,13 @@ class Worker:
                 raise standby_error(_ABSENT)
 
     def _shed(self, kept: list[Tenure], excess: int) -> None:
-        """Prefers partitions that have failed here, then those that can move at once, and then the newest.
-
-        One that has failed only elsewhere goes last, so that it gets its turn here.
+        """Prefers tenures that are ending anyway, then partitions that have failed here, then those that can move at
+        once, and then the newest. One that has failed only elsewhere goes last, so that it gets its turn here.
         """
 
         def rank(one: Tenure) -> int:
+            if one.is_ending:
+                return -1
             if not one.failing:
                 return 2 if one.in_call else 1
             return 0 if (one.failed_here or self._health.has_failed_here(one.partition)) and not one.in_call else 3
@@ -329,6 +340,9 @@ class Worker:
     async def _run_tenure(self, tenure: Tenure) -> None:
         await self.jobs.guard(tenure.run)
         self._remove(tenure)
+        # An acquire gets the lowest free partition, so the highest would starve if others were always free.
+        if tenure.is_sliced and not self.forked:
+            self._poll_wakeup.set()
 
     def _remove(self, tenure: Tenure) -> None:
         with lock():

@@ -68,6 +68,8 @@ class Call:
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     final: tuple[str, ...] = ()
     """The codes of 5xx problems that are returned like a 4xx problem, instead of being retried."""
+    optional_route: bool = False
+    """The caller can do without it, so a proxy's refusal is returned as ROUTE_NOT_FOUND, instead of being retried."""
     patience: float = 1.0
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
     connect_patience: float = 0.0

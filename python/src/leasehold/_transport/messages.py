@@ -26,6 +26,8 @@ def reply_of(
 ) -> Reply:
     """`earlier`: another attempt may have been executed."""
     status, headers, content = response
+    if call.optional_route and _refuses_route(status, headers):
+        return Reply(404, headers, {"detail": f"refused with status {status}"}, sent, earlier, "ROUTE_NOT_FOUND")
     reply = Reply(status, headers, _decode(call, status, headers, content), sent, earlier)
     if status >= 400:
         _note_problem(call, endpoint, reply)
@@ -37,6 +39,13 @@ def reply_of(
             detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {client.cluster_id}"
             raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
     return reply
+
+
+def _refuses_route(status: int, headers: dict[str, str]) -> bool:
+    """Whether a proxy may answer so for a route that it does not list. A member's 401 is about the credential."""
+    if status == 401:
+        return "problem+json" not in headers.get("content-type", "")
+    return status in (*_REDIRECTS, 403, 404, 405, 501)
 
 
 def _note_problem(call: Call, endpoint: Endpoint, reply: Reply) -> None:
