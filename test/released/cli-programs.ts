@@ -209,3 +209,35 @@ t.test('0.5.0: assignments, usage records, waiting takes and problems', async (t
   t.match(await run(0, 'quota delete api --keep-usage --json'), { kept: { usage: 1, plans: 1, anchors: 1 } })
   t.match(await run(0, 'status --json'), { problems: Array })
 })
+
+t.test('0.6.0: jobs, attempts, updates and subscriptions', async (t) => {
+  const run = shell(t, await servingAtMidMonth(t))
+  const job = 'run job --ttl 1h --at-least 1h --attempts 1 --expect-every 25h -- sh -c'
+  await run(3, job, ['test "$LEASEHOLD_ATTEMPT" = 1 && exit 3'])
+  await run(79, job, ['true'])
+  const failed = { name: 'job', status: 'failing', expectEveryMs: 90_000_000, lastError: { error: 'exit 3' } }
+  t.match(await run(0, 'jobs --prefix j --status failing --limit 5 --json'), { jobs: [failed], next: null })
+  t.match(await run(0, 'jobs --all --json'), failed)
+  t.match(await run(0, 'jobs get job --json'), { ...failed, slots: [{ slot: 0 }] })
+  t.match(await run(0, 'lease get job --json'), { job: failed })
+  for (const code of [0, 1]) await run(code, 'jobs delete job')
+
+  await run(0, 'quota set api --per-key --rate 10/s --allowance 100/month --shadow')
+  const update = 'quota update api --plan-allowance pro=500/month --remove-rate s --no-shadow'
+  const { version, ...planned } = await run(0, `${update} --dry-run --json`)
+  t.match(planned, {
+    name: 'api',
+    dryRun: true,
+    changes: ['rate', 'shadow', 'plans.pro.allowance'].map((setting) => ({ setting })),
+  })
+  await run(0, `${update} --if-version ${version}`)
+  await run(0, 'pool set p --shard-size 2')
+  await run(0, 'pool update p --workers-max 7')
+  t.match(await run(0, 'pool get p --json'), { shardSize: 2, workersMax: 7 })
+
+  for (const replayed of [false, true])
+    t.match(await run(0, 'quota subscribe api acme --plan pro --idempotency-key payment --json'), { replayed })
+  await run(0, 'quota take api --key acme --cost 200')
+  t.match(await run(0, 'quota usage api --json'), { plan: 'pro', billable: 200 })
+  t.match(await run(0, 'quota subscribe api acme --no-plan --json'), { plan: null, anchor: 16 })
+})

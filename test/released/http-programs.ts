@@ -2,6 +2,7 @@
 
 import { freePorts } from '#bench/system/ports.js'
 import t, { containing, type Test } from '#tap'
+import { request as rateLimitRequest, rawClient } from '../gateway/raw-grpc.js'
 import { waitFor } from '../support/until.js'
 import { servingAtMidMonth } from './clock.js'
 import { DAY_MS, request } from './workload.js'
@@ -265,13 +266,88 @@ t.test('0.5.0: sequences, kept leases, usage records and waiting takes', async (
   await waits
 })
 
-t.test('0.5.0: request IDs in gateway checks', async (t) => {
+/** Returns the gateway port of a server whose quota `q` allows each key one token a month. */
+async function startGateway(t: Test): Promise<number> {
   const address = { host: '127.0.0.1', port: (await freePorts(1))[0]! }
   const gateway = { address, principal: 'gateway', secretFile: undefined, tls: undefined, trustedProxies: undefined }
   const { url } = await servingAtMidMonth(t, { gateway })
   await request(url, 'PUT', '/v1/quotas/q', { perKey: true, allowances: [{ tokens: 1, per: 'month' }] })
-  const expect = createExpect(t, `http://127.0.0.1:${address.port}`)
+  return address.port
+}
+
+t.test('0.5.0: request IDs in gateway checks', async (t) => {
+  const expect = createExpect(t, `http://127.0.0.1:${await startGateway(t)}`)
   const check = 'GET /v1/check/q?trustedHeader=key&requestIdHeader=id&timeoutMs=10000'
   for (let i = 0; i < 2; i++) await expect(204, check, null, undefined, { key: 'acme', id: 'a'.repeat(16) })
   await expect(429, check, null, undefined, { key: 'acme', id: 'b'.repeat(16) })
+})
+
+t.test("0.6.0: Envoy's rate limit service and ext_authz", async (t) => {
+  const port = await startGateway(t)
+  const envoy = await rawClient(t, port)
+  t.equal(await envoy.health(), 'SERVING')
+  for (const code of ['OK', 'OVER_LIMIT QUOTA_EXCEEDED'])
+    t.equal(await envoy.call(rateLimitRequest(1, { quota: 'q', key: 'acme' }), { 'grpc-timeout': '2M' }), code)
+  const expect = createExpect(t, `http://127.0.0.1:${port}`)
+  for (const status of [200, 429])
+    await expect(status, 'POST /v1/authz/q?trustedHeader=key&timeoutMs=10000&path=/a?b', null, undefined, { key: 'k' })
+})
+
+t.test('0.6.0: outcomes, attempts and hanging calls', async (t) => {
+  const expect = createExpect(t, (await servingAtMidMonth(t)).url)
+  const held = { holder: 'host-1', ttlMs: DAY_MS }
+  const job = { ...held, record: 'job', expectEveryMs: DAY_MS, attempts: 1, atLeastMs: DAY_MS }
+  const failure = { error: 'TypeError', message: 'no' }
+  await expect(200, 'PUT /v1/leases/j', job, { token: 1, recorded: { failures: 0, window: 1, attempt: 1 } })
+  await expect(409, 'PUT /v1/leases/j', job, { job: { state: 'running', window: 1, retryInMs: 0 } })
+  await expect(200, 'POST /v1/leases/j/release', { token: 1, runs: 1, failures: 1, ...failure })
+  await expect(
+    409,
+    'PUT /v1/leases/j',
+    { ...job, window: 1 },
+    { job: { state: 'failed', holder: 'host-1', ...failure } },
+  )
+  const failed = { name: 'j', kind: 'job', status: 'failing', failures: 1, lastStart: String, lastError: failure }
+  await expect(200, 'GET /v1/jobs?prefix=j&status=failing&limit=5', null, { jobs: [failed], next: null })
+  await expect(200, 'GET /v1/leases/j', null, { job: failed })
+  const events = [{ outcome: { result: 'failed', error: 'TypeError' } }]
+  await expect(200, 'GET /v1/history?type=released', null, { events })
+  for (const deleted of [true, false]) await expect(200, 'DELETE /v1/jobs/j', null, { deleted })
+  await expect(404, 'GET /v1/jobs/j', null, { code: 'JOB_NOT_FOUND' })
+
+  const { token } = (await expect(200, 'PUT /v1/leases/g', { ...held, record: 'partition', slots: 2 })).json
+  await expect(200, 'POST /v1/leases/g/renew', { token, runs: 3, failures: 2, ...failure })
+  await expect(200, 'GET /v1/leases/g/backoff?slot=0', null, { backoffMs: Number, failedToken: token })
+  await expect(200, 'POST /v1/leases/g/hang', { slot: 0, token, ttlMs: DAY_MS })
+  const slots = [{ slot: 0, holder: 'host-1', failing: true, failures: 2, hangingCalls: 1 }]
+  await expect(200, 'GET /v1/jobs/g', null, { kind: 'group', unowned: true, holders: ['host-1'], slots })
+})
+
+t.test('0.6.0: subscriptions, assignments in bulk, and settings in the history', async (t) => {
+  const expect = createExpect(t, (await servingAtMidMonth(t)).url)
+  const allowances = [{ tokens: 100, per: 'month' }]
+  await expect(200, 'PUT /v1/quotas/q', { perKey: true, allowances })
+  await expect(200, 'PUT /v1/quotas/q', { perKey: true, allowances, plans: { pro: { allowances } } })
+  const month = { plan: 'pro', anchor: 16, startMs: Number, endMs: Date.parse('2027-01-16') }
+  const payment = { 'idempotency-key': 'payment' }
+  for (const replayed of [false, true])
+    await expect(200, 'POST /v1/quotas/q/keys/acme/subscribe', { plan: 'pro' }, { ...month, replayed }, payment)
+  await expect(200, 'POST /v1/quotas/q/take', { key: 'acme', cost: 20 })
+  await expect(200, 'GET /v1/quotas/q/keys', null, { usage: [{ billable: 20, plans: [{ billable: 20 }] }] })
+  const settings = { changes: [{ setting: 'plans.pro.allowance', from: null, to: '100/month' }], omitted: 0 }
+  const events = [
+    { token: 1 },
+    { settings },
+    { change: { kind: 'plan' } },
+    { change: { kind: 'anchor', subscribed: true } },
+  ]
+  await expect(200, 'GET /v1/history', null, { events })
+
+  const changes = [
+    { key: 'acme', anchor: null },
+    { key: 'globex', plan: 'unknown' },
+  ]
+  const failures = [{ index: 1, problem: { code: 'QUOTA_CONFLICT' } }]
+  await expect(200, 'POST /v1/quotas/q/assignments', { changes }, { failures })
+  await expect(200, 'GET /v1/quotas/q/assignments', null, { assignments: [{ key: 'acme', plan: 'pro', anchor: null }] })
 })

@@ -2,7 +2,7 @@
  * Backward compatibility of the client library: the functions, options and fields that a release documented. Compiling
  * this file checks the types, and running it checks the behavior. If it fails, fix the library, not this file.
  */
-import type { LeaseEvent, PoolWish, QuotaWish } from '@leasehold/client'
+import { createClient, type LeaseEvent, type PoolWish, type QuotaWish } from '@leasehold/client'
 import {
   createFence,
   FencedError,
@@ -22,6 +22,7 @@ import { createTestCluster } from '@leasehold/client/testing'
 import t from '#tap'
 import { HANG_MS, waitFor } from '../support/until.js'
 import { program, releasedLibrary } from './clients.js'
+import { servingAtMidMonth } from './clock.js'
 import { RELEASES } from './releases.js'
 import { DAY_MS, request } from './workload.js'
 
@@ -317,6 +318,73 @@ program('0.5.0', 'usage records', async (t, { client }) => {
   t.match(await client.listUsage('billed', { endedSince: new Date('2026-12-01') }), { usage: [] })
   const assignments = [{ key: 'acme', plan: 'pro', anchor: null }]
   t.match(await client.listAssignments('billed', { limit: 5 }), { assignments, plansLeft: Number, anchorsLeft: Number })
+})
+
+program('0.6.0', 'outcomes and attempts', async (t, { library, client, url }) => {
+  await using talkative = library.createClient({ endpoints: [url], timeout: HANG_MS, recordErrorMessages: true })
+  const fail = () => Promise.reject(Object.assign(new TypeError('no'), { code: 'E1' }))
+  const options = { atLeast: '1h', ttl: '1h', holder: 'host-1' } as const
+  const failure = { holder: 'host-1', error: 'TypeError E1', message: 'no' }
+  await t.rejects(talkative.runOnce('export', { ...options, expectEvery: '25h' }, fail), TypeError)
+  t.match(await client.runOnce('export', options, fail), { ran: false, failure })
+  const job = { status: 'failing', expectEveryMs: 90_000_000, lastError: failure }
+  t.match(await request(url, 'GET', '/v1/jobs/export'), job)
+
+  await t.rejects(talkative.runOnce('once', { ...options, attempts: 1 }, fail), TypeError)
+  const error = await client.runOnce('once', { ...options, attempts: 1 }, fail).catch((error) => error)
+  t.ok(error instanceof library.JobFailedError)
+  t.match(error, { code: 'JOB_FAILED', failure })
+  const share = () => client.runOnce('shared-result', { ...options, attempts: 3 }, () => 'sent')
+  t.match([await share(), await share()], [{ ran: true, value: 'sent' }, { ran: false }])
+
+  await client.partitions('limited', { count: 2, concurrency: 1, ttl: '1h' }, () => 'stop')
+  t.match(await request(url, 'GET', '/v1/jobs/limited'), { kind: 'group', slotCount: 2, lastSuccess: String })
+})
+
+program('0.6.0', 'a drain', async (t, { client }) => {
+  let closed: Promise<void> | undefined
+  await client.lead('drained', { ttl: '1h' }, async (lease) => {
+    t.equal(client.draining, false)
+    closed = client.close({ drain: '2m', waitFor: Promise.resolve() })
+    t.equal(client.draining, true)
+    await lease.renew()
+    return 'again'
+  })
+  await closed
+})
+
+program('0.6.0', 'updates and subscriptions', async (t, { client }) => {
+  const plans = { pro: { allowances: ['900/month'] } } as const
+  const ifVersion = await client.setQuota('paid', { perKey: true, allowances: ['10/day', '100/month'] })
+  await client.updateQuota('paid', { plans, removeAllowances: ['day'] }, { ifVersion })
+  await t.rejects(client.deleteQuota('paid', { ifVersion }), { code: 'VERSION_CHANGED' })
+  t.match(await client.getQuota('paid'), { perKey: true, allowances: [{ tokens: 100 }], plans: { pro: Object } })
+  await client.setPool('updated', { shardSize: 2 })
+  await client.updatePool('updated', { workersMax: 7 })
+  t.match(await client.getPool('updated'), { shardSize: 2, workersMax: 7 })
+  const changes = [
+    { setting: 'allowance', from: '10/day', to: null },
+    { setting: 'plans.pro.allowance', from: null, to: '900/month' },
+  ]
+  const { value: page } = await client.history({ prefix: 'paid' }).next()
+  t.match(page?.events[1], { settings: { changes, omitted: 0 } })
+
+  const month = { plan: 'pro', anchor: 16, startMs: Number, endMs: Date.parse('2027-01-16') }
+  for (const replayed of [false, true])
+    t.match(await client.subscribe('paid', 'acme', { plan: 'pro', idempotencyKey: 'payment' }), { ...month, replayed })
+  await client.admit('paid', 'acme', 200)
+  t.match(await client.listUsage('paid'), { usage: [{ billable: 200, plans: [{ plan: 'pro', billable: 200 }] }] })
+})
+
+t.test('0.6.0: endpoints from the environment, and middleware with a timeout and an async body', async (t) => {
+  const before = process.env
+  t.teardown(() => void Object.assign(process, { env: before }))
+  process.env = { ...before, LEASEHOLD_URL: (await servingAtMidMonth(t)).url }
+  await using client = createClient()
+  await client.setQuota('web', { ...slow(1), perKey: true }, { timeout: HANG_MS })
+  const options = { key: () => 'acme', timeout: HANG_MS, body: async () => 'later' }
+  const handle = rateLimitFetch(client, 'web', options)(() => new Response('hello'))
+  for (const text of ['hello', 'later']) t.equal(await (await handle(new Request('http://localhost/'))).text(), text)
 })
 
 t.test("0.5.0: tokens from database drivers, and the test cluster's dates", async (t) => {

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import sys
+import threading
 from datetime import datetime, timedelta, timezone
 from unittest import TestCase
 from wsgiref.util import setup_testing_defaults
@@ -126,9 +127,65 @@ def program_of_0_5_0(client):
 
 
 def program_of_0_6_0(client):
-    client.set_quota("paid", per_key=True, allowances="100/month", plans={"pro": {"allowances": "1000/month"}})
+    jobs_of_0_6_0(client)
+    quotas_of_0_6_0(client)
+
+    lease = client.acquire(f"listed/{KEY}", ttl="1h")
+    assert [(one.name, one.holder_count) for one in client.list(prefix="listed/")] == [(lease.name, 1)]
+    assert [client.revoke(lease.name, token=lease.token) for _ in range(2)] == [lease.token, None]
+
+    os.environ["LEASEHOLD_URL"] = URL
+    with Client(timeout=HANG, sessions=False) as service:
+        service.lead("drained", lambda _: service.close(drain=HANG) or "again", ttl="1h")
+        assert service.draining
+
+    # More than 32 calls a second open a session.
+    client.set_quota("busy", per_key=True, allowances="100/month")
+    assert [client.quota("busy").try_take(key=KEY).remaining for _ in range(80)] == list(range(99, 19, -1))
+
+
+def jobs_of_0_6_0(client):
+    def fail(_lease):
+        raise TypeError("no")
+
+    failure = leasehold.JobFailure(holder="host-1", error="TypeError", message="no")
+    options = {"at_least": "1h", "ttl": "1h", "holder": "host-1"}
+    with Client(URL, timeout=HANG, record_error_messages=True) as talkative:
+        raises(TypeError, talkative.run_once, f"export/{KEY}", fail, expect_every="25h", **options)
+        raises(TypeError, talkative.run_once, f"once/{KEY}", fail, attempts=1, **options)
+    assert client.run_once(f"export/{KEY}", fail, **options).failure == failure
+    with raises(leasehold.JobFailedError) as failed:
+        client.run_once(f"once/{KEY}", fail, attempts=1, **options)
+    assert failed.exception.failure == failure
+
+    stop, errors = threading.Event(), []
+    client.lead("failing", fail, ttl="1h", stop=stop, on_error=lambda error: errors.append(type(error)) or stop.set())
+    assert errors == [TypeError]
+    client.partitions("limited", lambda *_: "stop", count=2, concurrency=1, ttl="1h")
+
+
+def quotas_of_0_6_0(client):
+    from leasehold.middleware import WSGIRateLimit
+
+    version = client.set_quota("paid", per_key=True, rates="60/m", allowances="100/month")
+    client.update_quota("paid", plans={"pro": {"allowances": "1000/month"}}, remove_rates="m", if_version=version)
+    assert client.get_quota("paid").version > version
+    assert [quota.name for quota in client.list_quotas(prefix="paid")] == ["paid"]
+    assert client.update_pool("ingest", workers_max=200) > 0
+
     paid = client.quota("paid")
-    assert [paid.subscribe(KEY, plan="pro", idempotency_key=KEY).replayed for _ in range(2)] == [False, True]
+    months = [paid.subscribe(KEY, plan="pro", idempotency_key=KEY) for _ in range(2)]
+    assert [(month.plan, month.anchor, month.replayed) for month in months] == [("pro", 16, False), ("pro", 16, True)]
+
+    def app(_environ, start_response):
+        start_response("401 Unauthorized", [])
+        return [b"wrong password"]
+
+    limited = WSGIRateLimit(app, paid, key=lambda _: KEY, cost=lambda _: 600, count=[401], body=b"later", timeout=HANG)
+    environ = {}
+    setup_testing_defaults(environ)
+    assert [b"".join(limited(environ, lambda *_: None)) for _ in range(2)] == [b"wrong password", b"later"]
+    assert [row.billable for row in paid.usage(key=KEY)] == [600]
 
 
 PROGRAMS = {"0.3.0": program_of_0_3_0, "0.4.0": program_of_0_4_0, "0.5.0": program_of_0_5_0, "0.6.0": program_of_0_6_0}
