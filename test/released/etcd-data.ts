@@ -20,7 +20,7 @@ async function onReleasedEtcd(t: Test, released: ReleasedData, archive = 'e1') {
     (await membersServingAt(t, released.dateMs(), directories, config)).map(({ url }) => url)
 }
 
-for (const { version, format } of releasesSince('0.3.0').slice(0, -1)) {
+for (const { version, format } of releasesSince('0.3.0')) {
   const released = new ReleasedData(format)
   const seen = released.seen.etcd!
 

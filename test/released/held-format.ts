@@ -12,7 +12,9 @@ import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
 import { METERED, take, useAllowances, useFormat5Changes } from './format5-workload.js'
 import { useFormat6Changes, waitWithKeptRecord } from './format6-workload.js'
-import { assertSameState, ReleasedData } from './released-data.js'
+import { startBackoffs } from './format7-outcomes.js'
+import { useFormat7Changes } from './format7-workload.js'
+import { assertIntact, assertSameState, ReleasedData } from './released-data.js'
 import { RELEASES } from './releases.js'
 import { shapesIn } from './shapes.js'
 import { ADMIN_KEY, DAY_MS, request, runWorkload, untilFormat } from './workload.js'
@@ -79,7 +81,7 @@ async function useUsageRecords(url: string, key: string): Promise<void> {
   await client.setQuota(key, { bandwidths: ['10/s'], allowances: [] })
 }
 
-for (const { format } of RELEASES.slice(0, -1)) {
+for (const { format } of RELEASES) {
   t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
     const released = new ReleasedData(format)
     const [dataPath, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
@@ -90,6 +92,7 @@ for (const { format } of RELEASES.slice(0, -1)) {
     if (format >= 5) await useAllowances(url).then(() => useFormat5Changes(url))
     if (format >= 6) await useFormat6Changes(url)
     else if (format >= 4) await tryFormat6(t, url, format)
+    if (format >= 7) await useFormat7Changes(url).then(() => startBackoffs(url))
     await using _waiter = format >= 6 ? await waitWithKeptRecord(url) : null
     await runWorkload(url, 0)
     const backup = await cli(url, 'backup', file)
@@ -175,6 +178,21 @@ t.test('a server of 0.5.0 that is upgraded with a hold records no outcomes until
   // 0.5.0 writes this row too after a restart, but its archived data has none.
   t.strictSame(await run({ holdFormat: 6 }), ['row of clusterevents with 6 fields'])
   t.match((await run({})).join('\n'), /^row of outcomes/m, 'the comparison detects a record')
+})
+
+t.test('a server of 0.6.0 that is upgraded with a hold continues its work without storing anything new', async (t) => {
+  const released = new ReleasedData(7)
+  const dataPath = released.unpack('killed', scratch(t))
+  const server = await servingAt(t, released.dateMs(), { dataPath, holdFormat: 7 })
+  await assertIntact(t, server.url, 7, released.seen.killed)
+  await server.stop()
+  // 0.6.0 writes these too for the same requests, but its archived data has none.
+  const unarchived = ['command 42 with 7 fields', 'command 43 with 21 fields', 'row of clusterevents with 6 fields']
+  const shapes = await unreleasedShapes(t, released, [dataPath])
+  t.strictSame(
+    shapes.filter((shape) => !unarchived.includes(shape)),
+    [],
+  )
 })
 
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {

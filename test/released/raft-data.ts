@@ -1,12 +1,16 @@
 /** The directories and backups that a release wrote (write.ts) open intact, and the windows of its allowances still end. */
 import { join } from 'node:path'
+import { FORMATS } from '@leasehold/protocol'
 import t from '#tap'
 import { inProcess, scratch } from '../support/process.js'
 import { membersServingAt, servingAt } from './clock.js'
 import { METERED, monthlyUsage, take } from './format5-workload.js'
+import { assertBackoffsRemain, assertSubscriptionsRenew } from './format7-checks.js'
+import { jobPath } from './format7-outcomes.js'
 import {
   assertIntact,
   assertOpens,
+  assertSameFormat7State,
   assertSameState,
   assertUsable,
   DECEMBER_USAGE,
@@ -18,13 +22,13 @@ import { type Body, DAY_MS, request, untilFormat } from './workload.js'
 
 const NAMES = ['n1', 'n2', 'n3']
 
-for (const { version, format } of RELEASES.slice(0, -1)) {
+for (const { version, format } of RELEASES) {
   const released = new ReleasedData(format)
   const { seen, backup } = released
 
   t.test(`${version}: a server that was stopped`, (t) => assertOpens(t, format, 'stopped'))
   // data.test.ts has the newest release.
-  if (version !== RELEASES.at(-2)!.version)
+  if (version !== RELEASES.at(-1)!.version)
     t.test(`${version}: a server that was killed`, (t) => assertOpens(t, format, 'killed'))
 
   t.test(`${version}: three members that were killed together restart at new addresses`, async (t) => {
@@ -60,7 +64,27 @@ for (const { version, format } of RELEASES.slice(0, -1)) {
     t.match(await take(url, 'acme', 1), { remaining: 4_999 }, 'the plan remains')
     t.match(await take(url, 'globex', 1), { remaining: 99 }, 'the grant has expired')
     t.same(await monthlyUsage(url, 'previous'), DECEMBER_USAGE)
+    if (format >= 7) await assertSubscriptionsRenew(t, url)
   })
+
+  if (format < 7) continue
+  t.test(
+    `${version}: an upgrade without downtime keeps recent failures, and its rows open a month later`,
+    async (t) => {
+      const data = new ReleasedData(format)
+      const dataPath = data.unpack('stopped', scratch(t))
+      const startedMs = performance.now()
+      const server = await servingAt(t, data.dateMs(0), { dataPath })
+      await untilFormat(server.url, FORMATS.max)
+      await assertSameFormat7State(t, server.url, seen.stopped)
+      await assertBackoffsRemain(t, server.url, seen.stopped, startedMs)
+      await server.stop()
+
+      const { url } = await servingAt(t, data.dateMs(35 * DAY_MS), { dataPath })
+      await assertSubscriptionsRenew(t, url)
+      t.match(await request(url, 'GET', jobPath('jobs/expected')), { status: 'overdue' }, 'downtime counts')
+    },
+  )
 }
 
 t.test('windows and anchors from before format 6 keep their rules, and take part in the new features', async (t) => {

@@ -25,11 +25,13 @@ import {
   PRUNED,
   reserveOnce,
 } from './format6-workload.js'
+import { afterRecovery, assertSubscriptionsContinue, assertWorkContinues, withoutBackoffs } from './format7-checks.js'
+import { type Format7State, format7StateAt } from './format7-workload.js'
 import { type Release, releasedFile, releasedText } from './releases.js'
 import { ADMIN_KEY, request, type State, stateAt } from './workload.js'
 
 /** What a release served. It lacks the parts of later formats. */
-type Seen = State & Format3State & Format4State & Format5State & Format6State
+type Seen = State & Format3State & Format4State & Format5State & Format6State & Format7State
 
 /** The tokens of each key where per-key usage is not kept: in a backup, and in etcd. */
 export const UNUSED_KEYS = { acme: 1_000, globex: 100, bücher: 100 }
@@ -98,6 +100,10 @@ export async function assertIntact(t: Test, url: string, format: Release['format
   if (format >= 4) await assertSameFormat4State(t, url, expected)
   if (format >= 5) await assertSameFormat5State(t, url, expected)
   if (format >= 6) await assertSameFormat6State(t, url, expected)
+  if (format < 7) return
+  await assertSameFormat7State(t, url, { ...expected, jobs: afterRecovery(expected.jobs) })
+  await assertWorkContinues(t, url, expected)
+  await assertSubscriptionsContinue(t, url)
 }
 
 /** Checks that leases, quotas and events are unchanged. A restart may append events. */
@@ -158,6 +164,15 @@ async function assertSameFormat6State(t: Test, url: string, expected: Format6Sta
   t.match(await request(url, 'GET', `${BILLED}/keys?per=month&key=acme`), { usage: [{ plans }] })
   await request(url, 'PUT', PRUNED, BILLED_SPEC)
   t.match(await request(url, 'GET', `${PRUNED}/keys/globex`), { plan: 'pro', anchor: 10, remaining: 700 })
+}
+
+/** Subscriptions, assignments and outcome records are unchanged. It only reads. */
+export async function assertSameFormat7State(t: Test, url: string, expected: Format7State): Promise<void> {
+  const { subscriptions, jobs } = await format7StateAt(url)
+  t.same(withoutNewFields(subscriptions, expected.subscriptions), expected.subscriptions, 'months, plans and anchors')
+  t.same(Object.keys(jobs).sort(), Object.keys(expected.jobs).sort(), 'the names of jobs, leaders and groups')
+  const outcomes = withoutBackoffs(expected.jobs)
+  t.same(withoutNewFields(jobs, outcomes), outcomes, 'their outcomes')
 }
 
 /** Checks that old fencing tokens still renew, retries are deduplicated, new tokens are higher, and pools work. */

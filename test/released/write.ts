@@ -5,8 +5,9 @@
  * FOLDER receives the data directories of a stopped server, a killed server and three members that were killed
  * together, plus a backup and the state that each of them served. From format 4, it also receives the directories of
  * etcd (which must be on the PATH) and of two members on it, all killed together. From format 5, the servers' clocks
- * start four minutes before the end of a month, and they store the keys of a JWT issuer. From format 6, it receives
- * a server that was imported into another etcd, and killed together with it.
+ * start five minutes before the end of a month, and they store the keys of a JWT issuer. From format 6, it receives
+ * a server that was imported into another etcd, and killed together with it. From format 7, the killed server has
+ * taken no checkpoint since the month ended, so its log has commands to replay on top of its rows.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { generateKeyPairSync } from 'node:crypto'
@@ -27,6 +28,8 @@ import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workl
 import { format4StateAt, useControls } from './format4-workload.js'
 import { format5StateAt, MONTH_START_MS, useAllowances, useFormat5Changes } from './format5-workload.js'
 import { format6StateAt, takeBackUsage, useFormat6Changes, waitWithKeptRecord } from './format6-workload.js'
+import { startBackoffs } from './format7-outcomes.js'
+import { format7StateAt, useFormat7Changes } from './format7-workload.js'
 import { RELEASES } from './releases.js'
 import { ADMIN_KEY, DAY_MS, request, runWorkload, type State, stateAt } from './workload.js'
 
@@ -38,8 +41,9 @@ const command = resolve(checkout, 'node_modules/.bin/leasehold')
 const target = resolve(folder)
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
 mkdirSync(target, { recursive: true })
+rmSync(join(target, 'backup'), { force: true })
 
-const MONTH_LEFT_MS = 240_000
+const MONTH_LEFT_MS = 300_000
 const clock = format >= 5 ? clockAt(MONTH_START_MS - MONTH_LEFT_MS, scratch) : {}
 const monthEnded = sleep(MONTH_LEFT_MS + 2_000, undefined, { ref: false })
 const issuerFlags = format >= 5 ? await startIssuer() : []
@@ -62,9 +66,13 @@ interface Member {
 
 async function serve(name: string, listen: number, more: readonly string[] = []): Promise<Member> {
   const flags = ['--data', join(scratch, name), '--listen', `127.0.0.1:${listen}`, '--log-level', 'error', ...more]
-  const env = { ...process.env, ...clock }
-  const child = spawn(process.execPath, [command, 'serve', ...flags, ...issuerFlags], { stdio: 'inherit', env })
+  const env = { ...process.env, ...clock, RELEASE_CHECKOUT: resolve(checkout!) }
+  const keepsLog = format >= 7 && name === 'killed'
+  const preload = keepsLog ? ['--import', import.meta.resolve('./late-checkpoint.child.js')] : []
+  const args = [...preload, command, 'serve', ...flags, ...issuerFlags]
+  const child = spawn(process.execPath, args, { stdio: 'inherit', env })
   killAtExit(child)
+  if (keepsLog) void monthEnded.then(() => child.kill('SIGURG'))
   return { url: `http://127.0.0.1:${listen}`, child }
 }
 
@@ -108,19 +116,24 @@ async function fill(url: string, readUrl = url): Promise<State> {
 }
 
 async function fillRest(url: string, readUrl: string): Promise<State> {
+  if (format >= 5 && performance.now() > MONTH_LEFT_MS - 45_000)
+    throw new Error('too little of the month is left for its usage; run again when the machine is less busy')
   await Promise.all([
     format >= 5 && useAllowances(url, monthEnded).then(() => useFormat5Changes(url)),
     format >= 6 && useFormat6Changes(url, monthEnded),
+    format >= 7 && useFormat7Changes(url, monthEnded),
   ])
   if (format >= 6) clients.push(await waitWithKeptRecord(url))
   // Early, because per-key usage reaches the disk only every 10 s.
   await useKeys(url)
   if (format >= 4) await useControls(url)
   await runWorkload(url, 15_000)
+  if (format >= 7) await startBackoffs(url)
+  const outcomes = format >= 7 ? await format7StateAt(readUrl) : {}
   const controls = format >= 4 ? await format4StateAt(readUrl) : {}
   const records = format >= 5 ? await format5StateAt(readUrl) : {}
   const reports = format >= 6 ? await format6StateAt(readUrl) : {}
-  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls, records, reports)
+  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls, records, reports, outcomes)
 }
 
 function run(...args: string[]): void {
