@@ -1,4 +1,5 @@
 /** What the paths for per-key and shared quotas have in common: their inputs, and the handling of a failed take. */
+import { isProxy } from 'node:util/types'
 import type { LeaseholdError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
 import { BREAKER, INTERNALS, type QuotaInternals } from '../quota/internals.js'
@@ -39,8 +40,8 @@ export function ifAvailable<T>(read: () => T): T | undefined {
 
 export function breakerOf(limiter: Limiter): Breaker | undefined {
   const found: unknown = ifAvailable(() => Reflect.get(limiter, BREAKER))
-  // A proxy may return a function or a mock for every property.
-  return typeof found === 'object' && typeof (found as Breaker | null)?.isSilent === 'boolean'
+  // A proxy may return a mock for every property, or wrap the breaker too, which hides its private fields.
+  return !isProxy(found) && typeof (found as Breaker | undefined)?.isSilent === 'boolean'
     ? (found as Breaker)
     : undefined
 }

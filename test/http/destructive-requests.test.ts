@@ -59,6 +59,21 @@ t.test('a token in the body revokes only its grant', async (t) => {
     t.match(await send(url, { token: spell(token) }), { code: 'LEASE_NOT_FOUND' }, 'a stale token revokes nothing')
     t.match((await cluster.until(app.inject(url))).json(), { holders: [{ token: kept }] })
   }
+  const read = async () => (await cluster.until(app.inject(url))).json()
+  const outdated = await read()
+  const successor = await acquire('successor')
+  t.match(await send(url, { token: kept }), { revoked: true })
+  t.match(await send(url, outdated), { code: 'LEASE_NOT_FOUND' }, 'a lease that is sent back has a token too')
+  const bare = {
+    method: 'DELETE',
+    url,
+    payload: String(kept),
+    headers: { 'content-type': 'application/json' },
+  } as const
+  t.match((await cluster.until(app.inject(bare))).json(), { code: 'LEASE_NOT_FOUND' })
+  await acquire('another')
+  t.match(await send(url, await read()), { revoked: true, token: successor })
+  t.match(await read(), { code: 'LEASE_NOT_FOUND' }, 'with several holders, it stands for all of them')
 })
 
 t.test('a body that adds nothing to the request is ignored', async (t) => {

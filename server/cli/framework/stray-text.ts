@@ -7,21 +7,29 @@ import { dirname } from 'node:path'
 
 const STRAY_TEXT: readonly (readonly [pattern: RegExp, description: string])[] = [
   [/\r/, 'a carriage return, as from Windows line endings'],
-  [/[\p{Cc}\uFEFF\u200B\u2060]/u, 'an invisible character'],
-  [/\s(#(?!\d)|;)/, 'a comment'],
+  // Some scripts and emoji need the two joiners.
+  [/(?![\u200C\u200D])[\p{Cc}\p{Cf}]/u, 'an invisible character'],
+  [/\s(#(?!\d)|;)|[#;]\s/, 'a comment'],
   [/^["'`‘’“”„]|["`“”]|['‘’]$/, 'quotes'],
   [/^\s|\s$/, 'a space at its start or end'],
   [/LEASEHOLD_\w+=/, 'another variable, as from a missing line break'],
   [/^=|[;,\\]$/, 'punctuation at its start or end'],
-  [/^~(\/|$)|(^|\/)\$[A-Za-z_]|\$[{(]/, 'a variable or ~ that was not expanded'],
+  [/^~[\w-]*(\/|$)|^%[A-Za-z]\/|\$[A-Za-z_{(]/, 'a variable or ~ that was not expanded'],
 ]
 
 /** Returns null if the path is plausible or exists, and otherwise a message that is meant to follow the flag's name. */
 export function checkStrayText(path: string): string | null {
   const missing = missingPart(path)
-  const description = STRAY_TEXT.find(([pattern]) => pattern.test(missing))?.[1]
+  const found = STRAY_TEXT.find(([pattern]) => pattern.test(missing))?.[1]
+  const description = found ?? (missing !== '' && isCommentAfterPath(path) ? 'a comment' : undefined)
   if (description === undefined) return null
   return `contains ${description}, and no such path exists: ${quote(path)}. Correct the value; a directory that you create first may have any name`
+}
+
+/** systemd turns `"state" #SSD` into `state#SSD`, which is an ordinary name unless `state` exists. */
+function isCommentAfterPath(path: string): boolean {
+  const [, before] = /^(.*[^/])#(?!\d)[^#/]*$/.exec(path) ?? []
+  return before !== undefined && existsSync(before)
 }
 
 /** What follows the longest part of the path that exists. */

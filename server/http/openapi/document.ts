@@ -8,7 +8,7 @@ import * as common from '../schemas/common.js'
 import { Headers } from '../schemas/common.js'
 import * as jobs from '../schemas/jobs.js'
 import * as leaseReads from '../schemas/lease-reads.js'
-import { isOptionalCollection } from '../schemas/optional-collections.js'
+import { isKeptIfOmitted } from '../schemas/nullable-lists.js'
 import * as pool from '../schemas/pool.js'
 import * as quota from '../schemas/quota.js'
 import { fitsInt32, Int32 } from '../schemas/widths.js'
@@ -240,7 +240,7 @@ class Components {
     const isRequest = owner.additionalProperties === false
     if (!isRequest || owner.required?.includes(name)) return field
     // Without `x-omitempty`, Go sends null for each nullable field.
-    if (isOptionalCollection(owner, name)) return { ...orNull(field), 'x-omitempty': true }
+    if (isKeptIfOmitted(owner, name)) return { ...orNull(field), 'x-omitempty': true }
     return field.anyOf?.some(({ type }) => type === 'null') ? { ...field, 'x-omitempty': true } : field
   }
 }

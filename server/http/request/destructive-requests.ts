@@ -42,9 +42,10 @@ const namesOf = (schema: unknown): string[] => Object.keys(Object(schema).proper
 
 function checkBody(request: FastifyRequest, call: string, parameters: readonly string[]): void {
   const { body, headers } = request
-  if (typeof body !== 'object' || body === null || ArrayBuffer.isView(body)) return
   const query = request.query as Record<string, unknown>
-  if (call === 'revoke' && 'token' in body && !isResourceField('token', body)) moveToken(body.token, query)
+  if (call === 'revoke' && typeof body === 'number') moveToken(body, query)
+  if (typeof body !== 'object' || body === null || ArrayBuffer.isView(body)) return
+  if (call === 'revoke' && 'token' in body && namesOneGrant(body, query)) moveToken(body.token, query)
   for (const [field, value] of Object.entries(body)) {
     if (isResourceField(field, body)) continue
     if (parameters.includes(field)) {
@@ -60,6 +61,10 @@ function checkBody(request: FastifyRequest, call: string, parameters: readonly s
     } else if (query[wrong.meant] === undefined) throw rejection(`use ?${wrong.meant}= in the URL`)
   }
 }
+
+/** If the body is a lease as it was read, its token counts only if there was one holder, and the URL has no token. */
+const namesOneGrant = (body: object, query: Readonly<Record<string, unknown>>): boolean =>
+  !isResourceField('token', body) || (query.token === undefined && 'holderCount' in body && body.holderCount === 1)
 
 /** The route then validates it as the query parameter. */
 function moveToken(token: unknown, query: Record<string, unknown>): void {

@@ -1,12 +1,12 @@
 /**
  * Validates requests against their TypeBox schemas, with error messages that name the field. Values are never coerced,
- * except for integers in the query string, and a body's null collections.
+ * except for integers in the query string, and a body's null lists.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifySchemaCompiler } from 'fastify'
 import type { TSchema } from 'typebox'
 import { Compile, type Validator } from 'typebox/schema'
-import { withoutNullCollections } from './optional-collections.js'
+import { withoutNullLists } from './nullable-lists.js'
 
 /** The fields that all TypeBox errors have. The shape of `params` depends on `keyword`. */
 interface SchemaViolation {
@@ -26,7 +26,7 @@ export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, http
     if (check.Check(input)) return input === value || { value: input }
     // Fastify passes null for a missing body.
     if (input === null) return rejection('body must be object, but it is missing or null')
-    const corrected = httpPart === 'body' ? withoutNullCollections(input, schema) : input
+    const corrected = httpPart === 'body' ? withoutNullLists(input, schema) : input
     if (check.Check(corrected)) return { value: corrected }
     return rejection(describeViolations(check.Errors(corrected)[1], httpPart ?? 'body'))
   }

@@ -287,6 +287,8 @@ t.test('an older member gets a request for each change, on few connections', asy
 const REFUSALS: Record<string, (response: ServerResponse) => unknown> = {
   403: (out) => out.writeHead(403).end('Forbidden'),
   '404 with a code of its own': (out) => out.writeHead(404).end('{"code":5,"message":"no route"}'),
+  "403 with one of Leasehold's codes": (out) => out.writeHead(403).end('{"code":"FORBIDDEN"}'),
+  'a default document': (out) => out.end('{"status":"ok"}'),
   'a redirect': (out) => out.writeHead(302, { location: '/login' }).end(),
   'a default page': (out) => out.end('<html></html>'),
   '503 for lack of a backend': (out) => out.writeHead(503).end(),
@@ -309,7 +311,7 @@ t.test('it needs no bulk route behind a proxy, and `pool set` needs no read', as
       load(`key,plan\nk${at},pro`, ...flags),
       run(`pool set p${at}`, ...flags),
     ])
-    t.match([imported, set, state.keyPlan('api', `k${at}`)], [{ code: 0 }, { code: 0 }, 'pro'], name)
+    t.match([imported, set, state.keyPlan('api', `k${at}`)], [{ code: 0 }, { code: 0, err: /^$/ }, 'pro'], name)
   }
 })
 

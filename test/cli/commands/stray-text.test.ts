@@ -8,13 +8,34 @@ import { inProcess, scratch } from '../../support/process.js'
 /** What each mistake makes of a path, and what the error calls it. */
 const MISTAKES: readonly (readonly [RegExp, ...((path: string) => string)[]])[] = [
   [/carriage return/, (path) => `${path}\r`, (path) => `${path}/\r`, (path) => `${path}\r/n1`],
-  [/invisible/, (path) => `\ufeff${path}`, (path) => `${path}\u200b`, (path) => `${path}\n`, (path) => `${path}\t`],
-  [/a comment/, (path) => `${path} # on the SSD`, (path) => `${path} #SSD`, (path) => `${path} ; SSD`],
+  [
+    /invisible/,
+    (path) => `\ufeff${path}`,
+    (path) => `${path}\u200b`,
+    (path) => `${path}\u200e`,
+    (path) => `${path}\n`,
+    (path) => `${path}\t`,
+  ],
+  [
+    /a comment/,
+    (path) => `${path} # on the SSD`,
+    (path) => `${path} #SSD`,
+    (path) => `${path} ; SSD`,
+    (path) => `${path}# on the SSD`,
+  ],
   [/quotes/, (path) => `"${path}"`, (path) => `'${path}'`, (path) => `“${path}”`, (path) => `"${path}"/n1`],
   [/a space/, (path) => ` ${path}`, (path) => `${path} `, (path) => `${path}\u00a0`],
   [/another variable/, (path) => `${path}LEASEHOLD_BOOTSTRAP=never`],
   [/punctuation/, (path) => `=${path}`, (path) => `${path};`, (path) => `${path},`, (path) => `${path} \\`],
-  [/not expanded/, (path) => `~/${path}`, (path) => `$STATE/${path}`, (path) => `${path}-$\{HOSTNAME}`],
+  [
+    /not expanded/,
+    (path) => `~/${path}`,
+    (path) => `~ann/${path}`,
+    (path) => `%S/${path}`,
+    (path) => `${path}-$ENV`,
+    (path) => `$STATE/${path}`,
+    (path) => `${path}-$\{HOSTNAME}`,
+  ],
 ]
 
 t.test('each mistake is named, in a relative and an absolute path', async (t) => {
@@ -24,6 +45,7 @@ t.test('each mistake is named, in a relative and an absolute path', async (t) =>
     for (const mistake of mistakes)
       for (const path of ['state', './state', existing].map(mistake))
         t.match(checkStrayText(path), description, JSON.stringify(path))
+  t.match(checkStrayText(`${existing}#SSD`), /a comment/, 'as systemd passes on a comment after quotes')
   t.match(checkStrayText('\ufeffstate'), /: "\\ufeffstate"\./, 'the character is visible in the error')
 })
 

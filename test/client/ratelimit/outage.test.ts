@@ -223,6 +223,14 @@ t.test('a wrapper of the client needs only admit, and shares its breaker if it f
       }),
     'opaque: a proxy that rejects other names': (client) =>
       new Proxy(client, { get: (_, name) => (name === 'admit' ? client.admit.bind(client) : assert.fail()) }),
+    'opaque: a proxy that also wraps objects': (client) =>
+      new Proxy(client, {
+        get(target, name) {
+          const value = Reflect.get(target, name)
+          if (typeof value === 'function') return value.bind(target)
+          return typeof value === 'object' ? new Proxy(value, {}) : value
+        },
+      }),
     'opaque: a mock with every method': (client) =>
       new Proxy(client, { get: (_, name) => (name === 'admit' ? client.admit.bind(client) : () => {}) }),
   }

@@ -113,11 +113,10 @@ t.test('generated clients omit the optional fields of a request that a program d
       .map(([name, field]) => ({ path: `${path}/${name}`, types: typesOf(field), omitted: field['x-omitempty'] })),
   )
   const collections = optional.filter(({ types }) => types.includes('array') || types.includes('object'))
-  t.ok(collections.some(({ path }) => path === '/QuotaBody/allowances'))
   t.same(
-    collections.filter(({ types }) => !types.includes('null')),
-    [],
-    'Java would send these empty',
+    collections.filter(({ types }) => !types.includes('null')).map(({ path }) => path.replace(/^.*\//, '')),
+    ['bandwidths', 'keys', 'plans', 'bandwidths', 'roles'],
+    'Java sends these empty, which must mean the same as omitting them',
   )
   t.same(
     optional.filter(({ types, omitted }) => types.includes('null') && !omitted),
@@ -147,16 +146,19 @@ t.test('on every route, a null body counts as none', async (t) => {
     t.match(await send('POST', '/v1/quotas/shared/take', payload), { status: 400 }, payload)
 })
 
-t.test('a null list or map keeps what an omitted one keeps, and other nulls are rejected', async (t) => {
+t.test('a null list keeps what an omitted one keeps, and other nulls are rejected', async (t) => {
   const put = (url: string, body: object) => send('PUT', url, JSON.stringify(body))
   const allowances = [{ tokens: 9, per: 'month' }]
   const bandwidths = [{ tokens: 5, perMs: 1_000, burst: 5 }]
-  await put('/v1/quotas/q', { perKey: true, allowances, bandwidths: null, plans: null })
+  const unset = { bandwidths: [], keys: [], plans: {} }
+  t.match(await put('/v1/quotas/one', { ...unset, bandwidths }), { status: 200 })
+  t.match(await put('/v1/quotas/q', { ...unset, perKey: true, allowances }), { status: 200 })
+  const plans = { pro: { bandwidths: [], allowances } }
+  t.match(await put('/v1/quotas/planned', { ...unset, perKey: true, allowances, plans }), { status: 200 })
   const update = {
     perKey: true,
     bandwidths,
     allowances: null,
-    keys: null,
     plans: { pro: { bandwidths, allowances: null } },
   }
   t.match(await put('/v1/quotas/q', update), { status: 200, body: { allowances, plans: { pro: { bandwidths } } } })
@@ -169,6 +171,8 @@ t.test('a null list or map keeps what an omitted one keeps, and other nulls are 
 
   for (const [url, body, detail] of [
     ['/v1/quotas/q', { ...update, weight: null }, /^weight must be integer$/],
+    ['/v1/quotas/q', { ...update, plans: null }, /^plans must be object$/],
+    ['/v1/quotas/q', { ...update, bandwidths: null }, /^bandwidths must be array$/],
     ['/v1/quotas/q', { ...update, other: null }, /^unknown field: "other"$/],
     ['/v1/quotas/q', { ...update, plans: { pro: null } }, /^plans.pro must be object$/],
     ['/v1/access/roles/r', { rules: [{ prefix: '', verbs: null }] }, /^rules.0.verbs must be array$/],

@@ -33,8 +33,15 @@ async function isSame(name: string, { format }: Flag, old: ServeInvocation, next
   if (typeof before !== 'string' || typeof after !== 'string') return String(before) === String(after)
   if (format === 'duration') return parseDuration(before) === parseDuration(after)
   const isFile = format === 'path' || (name === 'jwt-keys' && !isFetched(before))
-  return isFile ? isSameFile(resolve(old.cwd, before), resolve(next.cwd, after)) : before === after
+  return isFile ? isSameFile(resolve(old.cwd, before), resolve(next.cwd, after)) : sorted(before) === sorted(after)
 }
+
+/** The order of a list, such as that of `--allowed-hosts`, has no effect. */
+const sorted = (list: string): string =>
+  list
+    .split(/\s*,\s*/)
+    .sort()
+    .join()
 
 async function isSameFile(one: string, other: string): Promise<boolean> {
   if (one === other) return true

@@ -90,7 +90,8 @@ function flagOf({ setting, to }: SettingChange, target: PoolSpec): FlagValue {
 /** Null if a member or a proxy rejects the read, which serves only a warning and so must not prevent a change. */
 function readPool(http: HttpClient, name: string): Promise<Body<'Pool'> | null> {
   return http.request<Body<'Pool'> | null>({ method: 'GET', path: poolPath(name) }).then(
-    ({ body }) => body,
+    // A proxy may serve a default page.
+    ({ body }) => (body?.shardSize === undefined ? null : body),
     (error: CliError) => (error.body !== undefined || mayBeBlockedByProxy(error) ? null : Promise.reject(error)),
   )
 }

@@ -59,6 +59,8 @@ export class BatchSender {
   #mayLackBulkRoute(error: CliError): boolean {
     const code = error.body?.code
     if (code === 'METHOD_NOT_ALLOWED' || code === 'ROUTE_NOT_FOUND') return true
+    // A proxy may use this code too. If it is the member's, the single changes fail with it as well.
+    if (code === 'FORBIDDEN') return this.#bulkRoute === 'unknown'
     // A route that has worked can still exceed a proxy's limit on bodies, but a failed connection is then an outage.
     return mayBeBlockedByProxy(error) && (this.#bulkRoute === 'unknown' || error.cause === undefined)
   }

@@ -1,0 +1,29 @@
+/**
+ * The lists in request bodies that keep their stored value if they are omitted, and may therefore also be null. Unless the
+ * document says so, a generated Java client sends an empty list for each that the program did not set, and erases it.
+ * Other collections reject null, because omitting them is the same as emptying them.
+ */
+
+const KEPT_IF_OMITTED = ['allowances', 'rules', 'principals']
+
+interface Schema {
+  readonly required?: readonly string[]
+  readonly properties?: Readonly<Record<string, Schema>>
+  readonly patternProperties?: Readonly<Record<string, Schema>>
+  readonly items?: Schema
+}
+
+export const isKeptIfOmitted = ({ properties = {}, required = [] }: Schema, name: string): boolean =>
+  KEPT_IF_OMITTED.includes(name) && name in properties && !required.includes(name)
+
+/** A copy of a body without those nulls, at any depth. The body need not be valid. */
+export function withoutNullLists(value: unknown, schema: Schema | undefined): unknown {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || schema === undefined) return value
+  if (Array.isArray(value)) return value.map((item) => withoutNullLists(item, schema.items))
+  const [mapValue] = Object.values(schema.patternProperties ?? {})
+  return Object.fromEntries(
+    Object.entries(value)
+      .filter(([name, field]) => field !== null || !isKeptIfOmitted(schema, name))
+      .map(([name, field]) => [name, withoutNullLists(field, mapValue ?? schema.properties?.[name])]),
+  )
+}
