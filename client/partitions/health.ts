@@ -1,6 +1,8 @@
 /**
  * When a worker on which nothing succeeds leaves its group, and when it returns. It is pure. A round that finds no work proves
- * little, so a worker also leaves if a partition fails in two tenures while its others are only idle.
+ * little, so a worker also leaves if a partition fails in two tenures while its others are only idle. A time slice proves
+ * nothing, because work that ignores the timeout of a hung dependency ends the same way. So a worker whose rounds are all
+ * slices leaves too, but that is never recorded as its fault.
  *
  * A worker cannot tell whether it or its partitions are at fault, so it leaves for one **turn**: long enough for others to
  * try them. If the partition fails there too, it returns, and that does not count against it. Otherwise it stays out for a
@@ -8,7 +10,7 @@
  */
 
 import { errorBackoffMs } from '@leasehold/protocol/core'
-import type { FailureCause } from '../lease/outcome-log.js'
+import { type FailureCause, TIMEOUT } from '../lease/outcome-log.js'
 
 /** By the number of earlier absences that counted against the worker. */
 const ABSENCE_MS = [0, 15_000, 60_000, 120_000]
@@ -34,8 +36,12 @@ export interface FailedTenure {
   readonly undecidedMs?: number
 }
 
+/** A round that returned 'again' after `renewFor`, under its lease. */
+export type Slice = Pick<FailedTenure, 'partition' | 'token' | 'callMs'>
+
 /** A tenure that counts toward the worker's share. */
 export interface KeptTenure {
+  readonly partition: number
   readonly failing: boolean
   /** Whether its latest round returned 'idle'. */
   readonly isIdle: boolean
@@ -79,6 +85,8 @@ export class Health {
   #failed: FailedTenure | null = null
   /** A second failed tenure of one partition, with no busy round on this worker since the first. */
   #stalled: FailedTenure | null = null
+  /** By partition, the latest time slice since a round last succeeded in time. */
+  readonly #slices = new Map<number, FailedTenure>()
   #absence: Absence | null = null
   #strikes = 0
   #returnedMs = Number.NEGATIVE_INFINITY
@@ -103,11 +111,17 @@ export class Health {
   /** A round is busy unless it returned 'idle'. */
   succeeded(partition: number, isBusy: boolean): void {
     this.#failed = null
+    this.#slices.clear()
     this.forget(partition)
     if (!isBusy) return
     this.#busyRounds++
     this.#stalled = null
     this.#strikes = 0
+  }
+
+  sliced(slice: Slice): void {
+    this.forget(slice.partition)
+    this.#slices.set(slice.partition, { ...slice, failures: 0, wasHealthy: false, cause: TIMEOUT })
   }
 
   /** The partition has succeeded, here or elsewhere. */
@@ -129,8 +143,10 @@ export class Health {
 
   /** The failed tenure because of which the worker should leave, or null. */
   reasonToLeave(kept: readonly KeptTenure[]): FailedTenure | null {
-    const [failed, stalled] = [this.#failed, this.#stalled]
-    if (failed !== null && !kept.some((tenure) => mayWork(tenure, failed))) return failed
+    const [failed = null] = this.#failed === null ? this.#slices.values() : [this.#failed]
+    const stalled = this.#stalled
+    const unsliced = kept.filter(({ partition }) => !this.#slices.has(partition))
+    if (failed !== null && !unsliced.some((tenure) => mayWork(tenure, failed))) return failed
     return stalled !== null && kept.every((tenure) => tenure.isIdle || !mayWork(tenure, stalled)) ? stalled : null
   }
 
@@ -164,5 +180,6 @@ export class Health {
     this.#absence = null
     this.#failed = null
     this.#stalled = null
+    this.#slices.clear()
   }
 }

@@ -19,7 +19,7 @@ import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
 import { currentContext } from '../util/context.js'
-import type { FailedTenure } from './health.js'
+import type { FailedTenure, Slice } from './health.js'
 import type { PartitionArgs } from './options.js'
 import type { Permits } from './permits.js'
 
@@ -61,6 +61,7 @@ export interface TenureOwner {
   groupBackoffMs(partition: number): Promise<number>
   /** A round has succeeded, `ranMs` after the tenure's setup. */
   succeeded(partition: number, ranMs: number, isBusy: boolean): void
+  sliced(slice: Slice): void
   failed(tenure: FailedTenure): void
   stop(): void
   report(error: unknown, partition: number): void
@@ -322,8 +323,10 @@ export class Tenure<State> {
     this.#failures = 0
     this.#ownFailures = 0
     this.#grant.outcomes?.succeeded()
+    const { partition, token } = this
+    if (this.isSliced) this.#owner.sliced({ partition, token, callMs: this.#sinceCallStartMs })
     // Work that only ends for a move or a shutdown says nothing about the worker.
-    if (!this.isEnding || this.isSliced) this.#owner.succeeded(this.partition, ranMs, !this.#isIdle)
+    else if (!this.isEnding) this.#owner.succeeded(partition, ranMs, !this.#isIdle)
   }
 
   async #cleanUp(): Promise<void> {

@@ -17,7 +17,7 @@ import { jitter } from '../util/backoff.js'
 import { currentContext } from '../util/context.js'
 import { BATCH_MAX, CrashWait, Group, standbyError } from './group.js'
 import { HangingCalls } from './hanging-calls.js'
-import { type FailedTenure, Health } from './health.js'
+import { type FailedTenure, Health, type Slice } from './health.js'
 import type { PartitionArgs } from './options.js'
 import { Permits } from './permits.js'
 import { pollMs, shareOf } from './shares.js'
@@ -97,6 +97,10 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     this.#health.succeeded(partition, isBusy)
     this.#timedOutMs = Number.NEGATIVE_INFINITY
     if (ranMs >= RECOVERED_MS) this.#hanging.forget(partition)
+  }
+
+  sliced(slice: Slice): void {
+    this.#health.sliced(slice)
   }
 
   failed(tenure: FailedTenure): void {

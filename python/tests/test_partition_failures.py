@@ -210,7 +210,7 @@ class TimeSlices(PartitionCase):
                 worker.stop.set()
             for worker in workers:
                 worker.done.result(HANG)
-                self.assertEqual([error for error in worker.errors if "longer than renew_for" not in error], [])
+                self.assertEqual([one for one in worker.errors if not re.search("than renew_for|has left", one)], [])
             self.assertEqual((self.member.job(self.name)["failures"], self.member.last_error(self.name)), (0, None))
 
     def test_the_next_slice_does_not_wait_for_a_poll(self):
@@ -244,16 +244,18 @@ class TimeSlices(PartitionCase):
         self.standby = self.start(count=1)
         return worker
 
-    def test_a_late_slice_keeps_its_worker_in_the_group_and_ends_its_tenure(self):
+    def test_a_worker_with_only_slices_gives_way_without_a_failure(self):
         def after_two_polls():
             seen = reads.call_count
             until(lambda: sum(call.args[0] is reads.call_args_list[0].args[0] for call in reads.mock_calls[seen:]) > 2)
             return "again"
 
         reads = self.enter(mock.patch.object(Group, "workers", autospec=True, side_effect=Group.workers))
+        self.enter(mock.patch("leasehold._partitions.health._ABSENCE", (600,)))
         worker = self.overrun(after_two_polls)
-        until(lambda: max(list(worker.owned), default=0) > self.lease.token)
-        self.assertEqual((len(worker.owned), len(worker.errors), self.member.last_error(self.name)), (1, 1, None))
+        worker.reported("has left the group")
+        until(lambda: self.standby.owned)
+        self.assertIsNone(self.member.last_error(self.name))
         self.assertIn("longer than renew_for", worker.errors[0])
 
     def test_any_other_overrun_fails(self):
@@ -356,7 +358,7 @@ class Rules(unittest.TestCase):
         self.assertEqual([self.absence(health, is_group_empty=True) for _ in range(3)], [(0, 0)] * 3)
 
     def test_idle_rounds_keep_a_worker_in_the_group_only_until_a_second_failed_tenure(self):
-        idle = [SimpleNamespace(failing=False, is_idle=True, call_seconds=0)]
+        idle = [SimpleNamespace(partition=1, failing=False, is_idle=True, call_seconds=0)]
         for is_busy, expected in ((False, self.FAILED), (True, None)):
             health = Health()
             health.failed(self.FAILED, now=0)
@@ -370,5 +372,5 @@ class Rules(unittest.TestCase):
         for now in (0, 3):
             health.failed(self.FAILED, now)
         for seconds, expected in ((4, self.FAILED), (5, None)):
-            stream = SimpleNamespace(failing=True, is_idle=False, call_seconds=seconds)
+            stream = SimpleNamespace(partition=1, failing=True, is_idle=False, call_seconds=seconds)
             self.assertEqual(health.reason_to_leave([stream]), expected)

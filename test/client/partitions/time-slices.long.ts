@@ -5,6 +5,7 @@ import type { Test } from '#tap'
 import { type Fleet, hang, testFleet, type Worker } from './fleet.js'
 
 const OVERRUN = /The work took longer than renewFor/
+const LEFT = /has left the group/
 
 /** Runs until its signal, and ends `lateMs` after it. */
 const untilSignal =
@@ -25,20 +26,25 @@ function expectNoFailure(t: Test, fleet: Fleet): void {
   t.equal(lastFailure, null)
   t.ok(succeededAtMs > 0, 'a slice is a success')
   t.same(new Set(slots.map(({ backoffMs, hangingCalls }) => backoffMs + hangingCalls)), new Set([0]))
-  t.same(new Set(fleet.errors.filter((message) => !OVERRUN.test(message))), new Set())
+  t.same(
+    new Set(
+      fleet.errors.filter((message) => !OVERRUN.test(message) && !(fleet.workers.length > 1 && LEFT.test(message))),
+    ),
+    new Set(),
+  )
 }
 
-for (const [workers, count, renewFor, lateMs] of [
-  [1, 1, 20_000, 0],
-  [3, 7, 1, 0],
-  [3, 7, 2_000, 0],
-  [2, 3, 1_000, 6_000],
+for (const [count, renewFor, lateMs] of [
+  [1, 20_000, 0],
+  [7, 1, 0],
+  [7, 2_000, 0],
+  [3, 1_000, 6_000],
 ] as const) {
-  const name = `${workers} workers run ${count} partitions in slices of ${renewFor} ms that end ${lateMs} ms late`
+  const name = `a worker runs ${count} partitions in slices of ${renewFor} ms that end ${lateMs} ms late`
   testFleet(name, async (t, fleet, cluster) => {
     const starts = Array.from({ length: count }, (): number[] => [])
     const slice = untilSignal(fleet, lateMs)
-    await fleet.start(workers, { count, renewFor }, (partition, ...rest) => {
+    await fleet.start(1, { count, renewFor }, (partition, ...rest) => {
       starts[partition]!.push(fleet.workers[0]!.machine.wallMs())
       return slice(partition, ...rest)
     })
@@ -53,6 +59,42 @@ for (const [workers, count, renewFor, lateMs] of [
     expectNoFailure(t, fleet)
   })
 }
+
+testFleet(
+  'several workers with only slices keep their partitions running, and none fails',
+  async (t, fleet, cluster) => {
+    let [running, sum] = [0, 0]
+    const slice = untilSignal(fleet, 0, () => running-- && 'again')
+    await fleet.start(3, { count: 6, renewFor: '20s' }, (...args) => {
+      running++
+      return slice(...args)
+    })
+    for (let second = 0; second < 300; second++) {
+      await cluster.advance(1_000)
+      sum += running
+    }
+    t.ok(sum >= 0.95 * 6 * 300, `${sum} of ${6 * 300} seconds`)
+    expectNoFailure(t, fleet)
+  },
+)
+
+for (const staggerMs of [0, 2_000])
+  testFleet(
+    `a worker that ignores timeouts ${staggerMs} ms apart gives way to one that works`,
+    async (t, fleet, cluster) => {
+      const options = { count: 4, renewFor: '5s', setup: (at: number) => fleet.sleep(staggerMs * (at % 2)) } as const
+      const rounds = [0, 0, 0, 0]
+      fleet.add(options, untilSignal(fleet, 0))
+      fleet.add({ count: 4 }, (partition) => {
+        rounds[partition]!++
+        return 'idle'
+      })
+      await cluster.advance(60_000)
+      rounds.fill(0)
+      await cluster.advance(240_000)
+      t.ok(Math.min(...rounds) >= 0.85 * Math.max(...rounds), `rounds by partition: ${rounds}`)
+    },
+  )
 
 testFleet('each slice is a tenure, and goes to onError', async (t, fleet, cluster) => {
   const log: string[] = []
@@ -76,7 +118,7 @@ testFleet('slices take turns under concurrency', async (t, fleet, cluster) => {
   expectNoFailure(t, fleet)
 })
 
-testFleet('slices end a count of failures, and keep a worker with a poison row in the group', async (t, fleet) => {
+testFleet('a slice ends the count of failures of its own partition', async (t, fleet) => {
   let failures = 2
   const slice = untilSignal(fleet, 6_000)
   fleet.add({ count: 3, renewFor: '2s' }, (partition, ...rest) =>
@@ -84,15 +126,11 @@ testFleet('slices end a count of failures, and keep a worker with a poison row i
       ? Promise.reject(new Error('failed'))
       : slice(partition, ...rest),
   )
-  await fleet.cluster.advance(100)
-  // A worker only leaves a group that has another. This one stands by, because its count differs.
-  await fleet.start(1, { count: 4 })
   await fleet.cluster.advance(45_000)
   t.same(
     viewOf(fleet).slots.map(({ failures }) => failures > 0),
     [true, false, false],
   )
-  t.notMatch(fleet.errors.join(), /has left the group/)
 })
 
 const ENDINGS: Record<string, (worker: Worker) => unknown> = {

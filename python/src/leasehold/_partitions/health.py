@@ -3,7 +3,9 @@
 A worker cannot tell whether it or its partitions are at fault, so it leaves for one turn: long enough for others to try
 them. If the partition fails there too, it returns, and that does not count against it. Otherwise it stays out for a
 backoff that grows until it does some work, or has stayed for a while. A round that finds no work proves little, so a
-worker also leaves if a partition fails in two tenures while its others are only idle.
+worker also leaves if a partition fails in two tenures while its others are only idle. A time slice proves nothing,
+because work that ignores the timeout of a hung dependency ends the same way. So a worker whose rounds are all slices
+leaves too, but that is never recorded as its fault.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from .._leases.outcomes import Cause, Recorded
+from .._leases.outcomes import TIMEOUT, Cause, Recorded
 from .backoffs import error_backoff
 
 _ABSENCE = (0.0, 15.0, 60.0, 120.0)  # By the number of earlier absences that counted against the worker.
@@ -41,6 +43,8 @@ class FailedTenure:
 
 class KeptTenure(Protocol):
     """A tenure that counts toward the worker's share."""
+
+    partition: int
 
     @property
     def failing(self) -> bool: ...
@@ -81,6 +85,8 @@ class Health:
         self._failed: FailedTenure | None = None  # The latest since a round last succeeded.
         # A second failed tenure of one partition, with no busy round on this worker since the first.
         self._stalled: FailedTenure | None = None
+        # By partition, the latest time slice since a round last succeeded in time.
+        self._slices: dict[int, FailedTenure] = {}
         self._strikes = self._busy_rounds = 0
         self._returned_at = -math.inf
         self._partitions: dict[int, _FailedPartition] = {}
@@ -96,10 +102,15 @@ class Health:
     def succeeded(self, partition: int, is_busy: bool) -> None:
         """A round is busy unless it returned "idle"."""
         self._failed = None
+        self._slices.clear()
         self.forget(partition)
         if is_busy:
             self._busy_rounds += 1
             self._stalled, self._strikes = None, 0
+
+    def sliced(self, partition: int, token: int, call_seconds: float) -> None:
+        self.forget(partition)
+        self._slices[partition] = FailedTenure(partition, token, 0, False, TIMEOUT, call_seconds)
 
     def forget(self, partition: int) -> None:
         """The partition has succeeded, here or elsewhere."""
@@ -118,8 +129,8 @@ class Health:
 
     def reason_to_leave(self, kept: Sequence[KeptTenure]) -> FailedTenure | None:
         """The failed tenure because of which the worker should leave."""
-        failed, stalled = self._failed, self._stalled
-        if failed is not None and not any(_may_work(one, failed) for one in kept):
+        failed, stalled = self._failed or next(iter(self._slices.values()), None), self._stalled
+        if failed is not None and not any(_may_work(one, failed) for one in kept if one.partition not in self._slices):
             return failed
         return stalled if stalled and all(one.is_idle or not _may_work(one, stalled) for one in kept) else None
 
@@ -165,3 +176,4 @@ class Health:
         if self.absence is not None:
             self._returned_at = now
         self.absence = self._failed = self._stalled = None
+        self._slices.clear()

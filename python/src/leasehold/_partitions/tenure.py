@@ -70,6 +70,8 @@ class Owner(Protocol):
 
     def succeeded(self, partition: int, ran: float, is_busy: bool) -> None: ...
 
+    def sliced(self, partition: int, token: int, call_seconds: float) -> None: ...
+
     def failed(self, tenure: FailedTenure) -> None: ...
 
     def lost(self, tenure: Tenure, loss: LeaseLostError) -> None: ...
@@ -353,8 +355,9 @@ class Tenure:
             with self._worker.gate, lock():
                 self._failures = self._own_failures = 0
                 self.grant.log_success()
-                # Work that only ends for a move or a shutdown says nothing about the worker.
-                if self._may_run or self.is_sliced:
+                if self.is_sliced:
+                    self._worker.sliced(self.partition, self.grant.token, time.monotonic() - self._call_started_at)
+                elif self._may_run:  # Work that only ends for a move or a shutdown says nothing about the worker.
                     self._worker.succeeded(self.partition, time.monotonic() - self._prepared_at, not self.is_idle)
 
     async def _prepare_cleanup(self) -> None:

@@ -126,6 +126,10 @@ class Worker:
             if ran >= _RECOVERED:
                 self._hanging.forget(partition)
 
+    def sliced(self, partition: int, token: int, call_seconds: float) -> None:
+        with lock():
+            self._health.sliced(partition, token, call_seconds)
+
     def failed(self, tenure: FailedTenure) -> None:
         with lock():
             # An overrun fails as of `renew_for`, so the poll that may make the worker leave is overdue.
