@@ -31,6 +31,17 @@ export const occupiedError = ({ keys }: EtcdSession): EtcdClusterError =>
     `etcd has keys under ${keys.prefix} that belong to no Leasehold cluster: choose another --etcd-prefix, or delete them`,
   )
 
+/** Quotes, a comment or a variable, as an environment file may pass them on. */
+const STRAY_TEXT = /["'`‘’“”]|#(?!\d)|\$[A-Za-z_{(]/
+
+/** Call it before the first write under a prefix. Stray text there would start a second cluster beside the intended one. */
+export function refuseStrayText({ keys }: EtcdSession): void {
+  if (!STRAY_TEXT.test(keys.prefix)) return
+  throw new EtcdClusterError(
+    `etcd has no cluster under ${keys.prefix}, and a new prefix must not contain quotes, a comment or a variable: correct --etcd-prefix`,
+  )
+}
+
 /** What a survey means: a result, a reason to wait, or that the prefix is the same everywhere and may be written. */
 export type Verdict<T> = { readonly found: T } | { readonly waitingFor: string } | { readonly vacant: View }
 
@@ -101,6 +112,7 @@ export async function findOrCreateCluster(session: EtcdSession, options: JoinOpt
   for (;;) {
     const verdict = await awaitVerdict(session, { sought, judge, onWaiting })
     if ('found' in verdict) return verdict.found
+    refuseStrayText(session)
     const { index, term } = firstEntry!
     const nonce = session.nonce()
     const record = { previous: { term: 0, nonce: '' }, nonce, entries: [toReplicaEntry(firstEntry!)] }

@@ -19,6 +19,7 @@ import {
   allAbsent,
   awaitVerdict,
   occupiedError,
+  refuseStrayText,
   stoppedError,
   type Verdict,
   vacancy,
@@ -167,6 +168,7 @@ export function checkPrefix(session: EtcdSession, origin: ImportOrigin): Promise
   return afterSurvey(session, { onWaiting: () => {} }, advice, async () => {
     const { control } = await readConfirmed(session)
     if (!isFreeFor(origin, control)) throw takenError(session, origin, control, advice)
+    if (control.cluster === null) refuseStrayText(session)
     // This deletes only if there is nothing to delete. etcd checks the permissions either way.
     const success = session.keys.all.map((range) => ({ kind: 'delete' as const, ...range }))
     const result = await session.transact({ compare: allAbsent(session), success })
@@ -309,6 +311,7 @@ async function claimPrefix(
     if (sameBytes(control.values.get(keys.leader), leader)) return leader
     if (wasEmpty && control.cluster === null) throw occupiedError(session)
     wasEmpty = control.cluster === null
+    if (wasEmpty) refuseStrayText(session)
     const cluster = await rule(control, etcdClusterId)
     if (cluster === null) return null
     const success: Operation[] = [

@@ -414,6 +414,20 @@ t.test('no cluster is created over foreign keys in its ranges', async (t) => {
   }
 })
 
+t.test('no cluster is created under a prefix with stray text, but one that exists there is served', async (t) => {
+  for (const prefix of ['"/leasehold/"', '/leasehold/#prod', '/leasehold/$ENV/']) {
+    const cluster = await onModel(t, 0, { prefix })
+    t.match(await cluster.add().launch().exited(), /must not contain quotes, .*: correct --etcd-prefix/, prefix)
+    t.equal(cluster.etcd.revision, 1, 'nothing is written')
+  }
+  const original = await onModel(t, 1)
+  await original.leader.stop()
+  const copy = await onModel(t, 0, { prefix: `"${KEYS.prefix}` })
+  for (const { key, value } of KEYS.all.flatMap((range) => original.etcd.get(range))) copy.etcd.put(`"${key}`, value)
+  await copy.add().start()
+  t.same(await acquireMany(copy.leader, 'lease', 1), ['lease-0'])
+})
+
 t.test('a damaged or missing key stops a member with a message, and it never serves a wrong state', async (t) => {
   const cluster = await onModel(t, 1, { limits: FREQUENT_SNAPSHOTS })
   const member = cluster.leader

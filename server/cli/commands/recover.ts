@@ -87,8 +87,7 @@ export const recoverQuorum = command({
     }),
     into: {
       type: 'string',
-      format: 'path',
-      value: 'DIRECTORY',
+      format: 'directory',
       help: 'data directory to create; must be empty or absent (required)',
     },
     ...bootstrapFlag,

@@ -8,7 +8,7 @@ import type { Flags } from '../framework/command.js'
 export function memberFlags({ name, data }: Readonly<Record<'name' | 'data', string>>) {
   return {
     name: { type: 'string', format: 'memberId', value: 'NAME', env: 'LEASEHOLD_NAME', default: 'n1', help: name },
-    data: { type: 'string', format: 'path', value: 'DIRECTORY', env: 'LEASEHOLD_DATA', default: './data', help: data },
+    data: { type: 'string', format: 'directory', env: 'LEASEHOLD_DATA', default: './data', help: data },
   } as const satisfies Flags
 }
 

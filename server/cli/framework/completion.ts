@@ -85,7 +85,7 @@ function operandsIn(rest: readonly string[], { flags }: Command): readonly strin
 
 async function completeValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
   if (flag?.choices !== undefined) return flag.choices.map((choice) => [choice, ''])
-  if (flag?.format === 'path') return FILES
+  if (flag?.format === 'path' || flag?.format === 'directory') return FILES
   if (flag?.format === 'timeZone') return ['UTC', ...Intl.supportedValuesOf('timeZone')].map((zone) => [zone, ''])
   if (flag?.value === 'PLAN') return fetchPlans(before, io)
   if (flag?.value === 'ROLE') return fetchNames('/v1/access/roles', 'roles', before, io)

@@ -8,7 +8,7 @@ import { readTextFile } from '../io/text-file.js'
 import { type Command, type Flag, type Flags, placeholder, type Setting, UsageError } from './command.js'
 import { type Env, unknownVariables } from './environment.js'
 import { FOREIGN_FLAGS } from './foreign-aliases.js'
-import { checkStrayText } from './stray-text.js'
+import { checkStrayText, strayTextWarning } from './stray-text.js'
 import { didYouMean, nearest } from './suggest.js'
 import { checkFormat, type FormatName, unitWarning } from './value-parsers.js'
 
@@ -62,11 +62,14 @@ export function resolveSettings(
   }
   const inEffect = valuesInEffect(command, sources, line.operands)
   const conflicts = [
-    ...describeEach(inEffect, (format, text) => (format === 'path' ? checkStrayText(text) : null)),
+    ...describeEach(inEffect, (format, text) => (format === 'directory' ? checkStrayText(text) : null)),
     ...(command.validate?.(settings) ?? []),
   ]
   if (conflicts.length > 0) throw new UsageError(conflicts)
-  warnings.push(...describeEach(inEffect, unitWarning).map((text) => `warning: ${text}`))
+  const oddities = describeEach(inEffect, (format, text) =>
+    format === undefined && command.configurable ? strayTextWarning(text) : unitWarning(format, text),
+  )
+  warnings.push(...oddities.map((text) => `warning: ${text}`))
   const given = new Set(sources.flatMap(({ values }) => Object.keys(values)))
   return { settings, given, operands: line.operands, rest: line.rest, warnings }
 }

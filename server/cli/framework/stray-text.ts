@@ -1,9 +1,10 @@
 /**
- * Finds text that an editor or an environment file has left in a path. Such a path is valid, so `serve` would create it,
- * and start an empty cluster that grants every lease again.
+ * Finds text that an editor or an environment file has left in a setting. The path of a data directory is still valid with
+ * it, so `serve` would create it, and start an empty cluster that grants every lease again. A file to read fails anyway.
  */
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
+import { secretlessPath } from '@leasehold/protocol'
 
 const STRAY_TEXT: readonly (readonly [pattern: RegExp, description: string])[] = [
   [/\r/, 'a carriage return, as from Windows line endings'],
@@ -20,11 +21,18 @@ const STRAY_TEXT: readonly (readonly [pattern: RegExp, description: string])[] =
 /** Returns null if the path is plausible or exists, and otherwise a message that is meant to follow the flag's name. */
 export function checkStrayText(path: string): string | null {
   const missing = missingPart(path)
-  const found = STRAY_TEXT.find(([pattern]) => pattern.test(missing))?.[1]
-  const description = found ?? (missing !== '' && isCommentAfterPath(path) ? 'a comment' : undefined)
+  const description = describe(missing) ?? (missing !== '' && isCommentAfterPath(path) ? 'a comment' : undefined)
   if (description === undefined) return null
-  return `contains ${description}, and no such path exists: ${quote(path)}. Correct the value; a directory that you create first may have any name`
+  return `contains ${description}, and no such directory exists: ${quote(secretlessPath(path))}. Correct the value, or create the directory first`
 }
+
+/** For a value that may be any text. Returns null or a warning, which does not quote the value. */
+export function strayTextWarning(text: string): string | null {
+  const description = describe(text)
+  return description === undefined ? null : `seems to contain ${description}; it is used as it is`
+}
+
+const describe = (text: string): string | undefined => STRAY_TEXT.find(([pattern]) => pattern.test(text))?.[1]
 
 /** systemd turns `"state" #SSD` into `state#SSD`, which is an ordinary name unless `state` exists. */
 function isCommentAfterPath(path: string): boolean {

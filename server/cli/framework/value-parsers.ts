@@ -175,6 +175,8 @@ const path: Check = (text) => {
 
 const TEXT_FORMATS = {
   path,
+  /** One that is created if it is absent. */
+  directory: path,
   name: (text) => checkName(text, 'it'),
   memberId: (text) => checkMemberId(text, 'it'),
   /** A member's name, or MEMBER@DIRECTORY. */

@@ -1,6 +1,8 @@
-/** A path with text from an editor or an environment file is refused, unless it exists. */
+/** A data directory with text from an editor or an environment file is refused, unless it exists. */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { resolveSettings } from '@leasehold/server/cli'
+import { commands } from '#server/cli/commands/index.js'
 import { checkStrayText } from '#server/cli/framework/stray-text.js'
 import t from '#tap'
 import { inProcess, scratch } from '../../support/process.js'
@@ -74,4 +76,17 @@ t.test('serve and restore create nothing, whatever the source of the value', asy
   t.same(readdirSync(folder), ['config.json'])
   const overridden = await inProcess(['restore', config, '--data', join(folder, 'new')], { LEASEHOLD_DATA: data })
   t.notMatch(overridden.err, /carriage return/, 'an overridden path is not used, and so does no harm')
+})
+
+t.test('a file may have any name, and other text gets a warning', async (t) => {
+  const resolve = (name: string, argv: string[], env = {}) =>
+    resolveSettings(commands.find((command) => command.name === name)!, argv, env)
+  for (const file of ['b-$(date).bak', 'before #PROJ-12.bak', 'nightly.bak\r'])
+    t.match(resolve('backup', [file]), { operands: [file], warnings: [] })
+  const jwt = { LEASEHOLD_JWT_KEYS: 'keys.json', LEASEHOLD_JWT_ISSUER: '"issuer"', LEASEHOLD_JWT_AUDIENCE: 'api\r' }
+  t.match(resolve('serve', [], jwt).warnings, [
+    /^warning: LEASEHOLD_JWT_ISSUER seems to contain quotes/,
+    /^warning: LEASEHOLD_JWT_AUDIENCE seems to contain a carriage return/,
+  ])
+  t.notMatch(checkStrayText('-----BEGIN PRIVATE KEY-----\nabc\n'), /abc/, 'a secret is not printed')
 })

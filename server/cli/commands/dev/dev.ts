@@ -54,8 +54,7 @@ export const dev = command({
     },
     data: {
       type: 'string',
-      format: 'path',
-      value: 'DIRECTORY',
+      format: 'directory',
       default: './data-dev',
       help: "parent of the members' data directories; created if absent",
     },
