@@ -2,10 +2,10 @@
 
 import { checkName, checkToken, LEASE_OPS, type QuotaUpdate } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
-import { type Environment, systemEnvironment } from './core/environment.js'
+import { systemEnvironment } from './core/environment.js'
 import { checked } from './errors.js'
 import { LeaseReader } from './lease/lease-reader.js'
-import { LeaseClient } from './lease-client.js'
+import { type ClientFactory, LeaseClient } from './lease-client.js'
 import {
   checkPartitions,
   type PartitionDecision,
@@ -20,7 +20,7 @@ import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptio
 import { AbandonedTakes } from './quota/abandoned-takes.js'
 import { grantTokens, listAssignments, listUsage, setKeyAnchor, subscribe } from './quota/allowance-requests.js'
 import { Breaker } from './quota/breaker.js'
-import { BREAKER } from './quota/internals.js'
+import { BREAKER, GET_BREAKER } from './quota/internals.js'
 import type { Quota } from './quota/quota.js'
 import { QuotaApi } from './quota/quota-api.js'
 import type {
@@ -54,7 +54,6 @@ import { needingUpgrade } from './rpc/older-member.js'
 import { nullIf, sendRequest } from './rpc/request.js'
 import type { ClientStats } from './stats/types.js'
 import type {
-  ClientOptions,
   CreateClientOptions,
   GetOptions,
   HistoryOptions,
@@ -104,6 +103,7 @@ export class Client extends LeaseClient {
     core.quotas.api = this.#quotas
     this.#pools = new PoolApi(core)
     Object.defineProperty(this, BREAKER, { value: core.breaker, configurable: true })
+    Object.defineProperty(this, GET_BREAKER, { value: () => core.breaker, configurable: true })
   }
 
   /**
@@ -571,9 +571,9 @@ function assembleWithStreams(setup: Setup): ClientCore {
  * await client.close()
  * ```
  */
-export function createClient(options?: CreateClientOptions, environment?: Environment): Client
-/** The last signature is the one that `Parameters<typeof createClient>` describes. */
-export function createClient(options: ClientOptions, environment?: Environment): Client
-export function createClient(options: CreateClientOptions = {}, environment: Environment = systemEnvironment): Client {
+export const createClient: ClientFactory<Client> = (
+  options: CreateClientOptions = {},
+  environment = systemEnvironment,
+) => {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

@@ -318,6 +318,15 @@ export class LeaseClient implements AsyncDisposable {
 }
 
 /**
+ * `Parameters` describes the last signature, from which programs derive types with required `endpoints`. They are declared as
+ * a method, so that a wrapper with those parameters still has this type.
+ */
+export type ClientFactory<Created> = {
+  create(options?: CreateClientOptions, environment?: Environment): Created
+  create(options: ClientOptions, environment?: Environment): Created
+}['create']
+
+/**
  * Creates a client that only holds leases. Imported from the `/lease` entry point, it loads no code for quotas, pools
  * or watches. It opens no connection and starts no timer until it is first used.
  *
@@ -333,12 +342,9 @@ export class LeaseClient implements AsyncDisposable {
  * await client.close()
  * ```
  */
-export function createLeaseClient(options?: CreateClientOptions, environment?: Environment): LeaseClient
-/** The last signature is the one that `Parameters<typeof createLeaseClient>` describes. */
-export function createLeaseClient(options: ClientOptions, environment?: Environment): LeaseClient
-export function createLeaseClient(
+export const createLeaseClient: ClientFactory<LeaseClient> = (
   options: CreateClientOptions = {},
-  environment: Environment = systemEnvironment,
-): LeaseClient {
+  environment = systemEnvironment,
+) => {
   return new LeaseClient(assemble(prepare(options, environment)))
 }

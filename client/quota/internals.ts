@@ -14,6 +14,8 @@ export const INTERNALS: unique symbol = Symbol.for('leasehold.quota.internals')
  * a method, which a wrapper of the client would intercept, or call with the wrong `this`.
  */
 export const BREAKER: unique symbol = Symbol.for('leasehold.client.breaker')
+/** The method that returns it, which is all that the client and the middleware of 0.6.0 know. */
+export const GET_BREAKER: unique symbol = Symbol.for('leasehold.quota.breaker')
 
 export interface QuotaInternals {
   /** The takes that wait for a key. */

@@ -2,7 +2,7 @@
 import { isProxy } from 'node:util/types'
 import type { LeaseholdError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
-import { BREAKER, INTERNALS, type QuotaInternals } from '../quota/internals.js'
+import { BREAKER, GET_BREAKER, INTERNALS, type QuotaInternals } from '../quota/internals.js'
 import { isForbidden, type KnownQuota, responseTo } from '../quota/outage-policy.js'
 import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
 import { warn } from './key-and-cost.js'
@@ -39,7 +39,9 @@ export function ifAvailable<T>(read: () => T): T | undefined {
 }
 
 export function breakerOf(limiter: Limiter): Breaker | undefined {
-  const found: unknown = ifAvailable(() => Reflect.get(limiter, BREAKER))
+  const found: unknown = ifAvailable(
+    () => Reflect.get(limiter, BREAKER) ?? Reflect.get(limiter, GET_BREAKER)?.call(limiter),
+  )
   // A proxy may return a mock for every property, or wrap the breaker too, which hides its private fields.
   return !isProxy(found) && typeof (found as Breaker | undefined)?.isSilent === 'boolean'
     ? (found as Breaker)

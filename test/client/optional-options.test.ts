@@ -155,6 +155,7 @@ void (rateLimit satisfies Unset<RateLimit.FetchRateLimitOptions>)
 const address: Unset<RateLimit.AddressKeyOptions> = { v6: _ }
 const hook: Unset<Fence.FenceHookOptions<Fence.RequestLike>> = { header: _, slotHeader: _ }
 const sql: Unset<Fence.SqlFenceOptions> = { dialect: _, tokenColumn: _, removedColumn: _, parameters: _ }
+const predicate: Unset<Fence.PredicateOptions> = { table: _ }
 
 const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
 const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }
@@ -233,6 +234,7 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   const reply: Fence.ReplyLike = { code: () => reply, header: () => reply, send: (problem) => problem }
   await see(fenceHook(createFence(memoryFenceStore()), { resource: () => 'r', ...o(hook) })({ headers: {} }, reply))
   seen.push(sqlFence({ table: 't', key: ['id'], ...o(sql) }).remove({ id: 1 }, 1))
+  seen.push(sqlFence({ table: 't', key: ['id'] }).predicate(1, 1, o(predicate)))
   seen.push(addressKey('2001:db8::1', o(address)))
   return seen
 }

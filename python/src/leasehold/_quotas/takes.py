@@ -56,8 +56,11 @@ class Admission:
     def __bool__(self) -> bool:
         return self.admitted
 
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update({"headers": {}, **state})  # Pickles of 0.3.0 lack it, and it has no default in the class.
+    def __setstate__(self, state: dict[str, Any] | tuple[dict[str, Any], dict[str, Any]]) -> None:
+        own, slots = state if isinstance(state, tuple) else (state, {})  # A subclass may have `__slots__`.
+        # Pickles of 0.3.0 lack `headers`, which has no default in the class.
+        for name, value in {"headers": {}, **own, **slots}.items():
+            object.__setattr__(self, name, value)
 
 
 Admission.__module__ = "leasehold"  # For pickles: this is its only name that every release has.
