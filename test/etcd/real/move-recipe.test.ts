@@ -7,7 +7,7 @@ import t from '#tap'
 import { stepsUnder } from '../../tour/rehearsal.js'
 
 /** No real program is found, and no signal is sent. */
-const SHELL = 'PATH=/dev/null; rm() { :; }; stop() { echo stopped; }'
+const SHELL = 'PATH=/dev/null; rm() { :; }; mktemp() { :; }; stop() { echo stopped; }'
 const ETCD = 'etcd() { :; }'
 const ETCDUTL = 'etcdutl() { :; }'
 const OLD_ETCDCTL = 'etcdctl() { :; }'
