@@ -12,7 +12,9 @@ const COMMON = { absWorkingDir: ROOT, platform: 'node', target: 'node20.15', sou
 const BUNDLE = { ...COMMON, bundle: true, splitting: true, format: 'esm' }
 
 /** The modules that start a process or a thread. */
-const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'leveldb/scan-worker']
+const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'storage/leveldb/scan-worker']
+/** A process of 0.4.0 that runs during an upgrade starts two of them by these paths. */
+const FORMER_PATHS = ['cli/run/watchdog.child', 'leveldb/scan-worker']
 /** The watchdog may import these after an upgrade has replaced every chunk, so their file names must have no hash. */
 const LATE_IMPORTS = ['cli/framework/dispatch', 'cli/run/release-killed'].map((out) => ({
   in: compiled('server', `${out}.js`),
@@ -47,8 +49,7 @@ export async function bundleServer(outdir, moreEntryPoints = []) {
     sourcesContent: false,
     metafile: true,
   })
-  // A process of 0.4.0 that runs during an upgrade starts these by their unbundled paths.
-  for (const path of PROGRAMS.filter((path) => dirname(path) !== 'cli')) {
+  for (const path of FORMER_PATHS) {
     mkdirSync(join(outdir, dirname(path)), { recursive: true })
     writeFileSync(join(outdir, `${path}.js`), `import '${posix.relative(dirname(path), 'cli')}/${basename(path)}.js'\n`)
   }

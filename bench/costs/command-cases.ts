@@ -12,7 +12,7 @@ import {
   operationOf,
   WAITING,
 } from '@leasehold/protocol'
-import { authorizeCommand } from '#server/intake/permissions.js'
+import { authorizeCommand } from '#server/api/intake/permissions.js'
 import type { Case, CaseOptions, Cases, NamesWith } from './case.js'
 import { type FilledCluster, times, VOTERS } from './cluster.js'
 import * as build from './commands.js'

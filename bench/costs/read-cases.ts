@@ -14,9 +14,9 @@ import {
   TenantShards,
 } from '@leasehold/server/intake'
 import { mergeSummaries, QUOTA_LIMITS, SpaceSaving } from '@leasehold/server/quota'
-import { ClientMemory } from '#server/intake/client-memory.js'
-import { LeaseSearches } from '#server/intake/lease-searches.js'
-import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { ClientMemory } from '#server/api/intake/client-memory.js'
+import { LeaseSearches } from '#server/api/intake/lease-searches.js'
+import { INTAKE_LIMITS } from '#server/api/intake/limits.js'
 import type { Clock } from '#server/ports/index.js'
 import type { Case, CaseOptions, Cases, NamesWith } from './case.js'
 import { type FilledCluster, PAGE_ROWS, scattered, times } from './cluster.js'

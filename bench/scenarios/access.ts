@@ -1,7 +1,7 @@
 /** Measures what TLS and authentication cost a renewal, by alternating load between a secured and a plain server. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { newKey } from '#server/access/keys.js'
+import { newKey } from '#server/api/access/keys.js'
 import { HttpClient } from '#server/cli/api/http-client.js'
 import { BENCH } from '../limits.js'
 import { closedLoop } from '../load/driver.js'

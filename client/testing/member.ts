@@ -1,7 +1,8 @@
 /** Assembles a member from the real state machine, log, store, replica and services, on an in-memory disk. */
-import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
+import type { ReplicatedLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { silent } from '@leasehold/server/ports'
+import { RaftLog } from '@leasehold/server/raft-log'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createServices, type Services } from '@leasehold/server/services'
 import type { Socket, SocketHandle } from '@leasehold/server/session'

@@ -1,6 +1,7 @@
 /** The parts of the CLI that tests, benchmarks and embedders may use. */
-export { LevelDisk } from '../leveldb/index.js'
+
 export { startServer } from '../member/index.js'
+export { LevelDisk } from '../storage/leveldb/index.js'
 export { chainHash } from './api/chain-hash.js'
 export { runDemo } from './commands/dev/demo/demo.js'
 export { commands } from './commands/index.js'

@@ -3,8 +3,9 @@
  * member relies on another to do is fixed: heartbeats and pings are frequent enough for the shortest timeout. Nothing in
  * the replicated state may depend on it.
  */
-import { RAFT_LIMITS, type RaftLimits } from '../raft/index.js'
+
 import { LOG_LIMITS } from './limits.js'
+import { RAFT_LIMITS, type RaftLimits } from './raft/core/index.js'
 
 export const ELECTION_TIMEOUT_MS = { min: 150, default: LOG_LIMITS.electionMsMin, max: 2_000 } as const
 

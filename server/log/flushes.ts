@@ -1,8 +1,8 @@
 /** Runs the log's flushes one at a time, and tracks the Raft write in each and the callers that wait for it. */
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { Write } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import type { ReplicaEntry } from './log-entry.js'
+import type { Write } from './raft/core/index.js'
 
 interface FlushesDeps {
   readonly store: Store

@@ -1,4 +1,4 @@
-/** The `ReplicatedLog` interface, its implementation on the Raft core, and the parts that engines share. */
+/** The `ReplicatedLog` interface, and the parts that engines share. */
 
 export { ELECTION_TIMEOUT_MS, electionTicks, timeoutScaleOf } from './election-timeout.js'
 export { Flushes } from './flushes.js'
@@ -37,8 +37,7 @@ export {
   toReplicaEntry,
 } from './log-entry.js'
 export { decodeEntry, entriesFields, MESSAGE_LIMITS, NewerEntryError } from './messages.js'
-export { RaftLog } from './raft-log.js'
 export { ReadBarriers } from './read-barriers.js'
-export { snapshotThrough } from './snapshot/snapshot-through.js'
+export { snapshotThrough } from './snapshot-through.js'
 export { isQuorum } from './status.js'
 export { TimeSlicer } from './time-slicer.js'

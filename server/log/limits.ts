@@ -1,6 +1,6 @@
 /** The timeouts and size limits of the Raft driver. Their consistency is checked on import. */
 import { assertRules } from '@leasehold/protocol'
-import { RAFT_LIMITS } from '../raft/index.js'
+import { RAFT_LIMITS } from './raft/core/index.js'
 
 const TICK_MS = 30
 

@@ -5,10 +5,10 @@
  */
 import { type Configuration, FIRST_FORMAT, FORMATS, type PeerId, ProtocolError, peersOf } from '@leasehold/protocol'
 import { CHANNEL, type Channel, type Telemetry, type Transport, type TransportListener } from '../ports/index.js'
-import type { Envelope, Message } from '../raft/index.js'
 import type { Forward } from './forwards.js'
 import type { ReplicaEntry } from './log-entry.js'
 import { decodeForward, encodeForward, encodeMessage, NewerEntryError } from './messages.js'
+import type { Envelope, Message } from './raft/core/index.js'
 
 interface LinksOptions {
   /** Null for a standalone member. */

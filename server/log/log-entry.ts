@@ -12,7 +12,7 @@ import {
   type Term,
 } from '@leasehold/protocol'
 import type { Entry } from '../machine/index.js'
-import type { LogEntry } from '../raft/index.js'
+import type { LogEntry } from './raft/core/index.js'
 
 /** An entry before the log has assigned its term and index. */
 export interface Draft extends Omit<Entry, 'term' | 'index' | 'body'> {

@@ -4,10 +4,10 @@
  */
 import type { ClusterMs, Configuration, LogIndex, PeerId, Term } from '@leasehold/protocol'
 import type { StoredTable } from '../machine/index.js'
-import type { Role } from '../raft/index.js'
 import type { OutgoingSnapshot, Recovered } from '../storage/index.js'
 import type { Forward } from './forwards.js'
 import type { Draft, ReplicaEntry } from './log-entry.js'
+import type { Role } from './raft/core/index.js'
 
 export interface LogListener {
   /** The applied configuration, or null before the first one. */

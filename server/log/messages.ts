@@ -47,7 +47,6 @@ import {
   unpack,
   wallMs,
 } from '@leasehold/protocol'
-import { MESSAGE, type Message } from '../raft/index.js'
 import {
   FORWARD,
   type Forward,
@@ -57,6 +56,7 @@ import {
   type RejectionReason,
 } from './forwards.js'
 import { type ReplicaEntry, toReplicaEntry } from './log-entry.js'
+import { MESSAGE, type Message } from './raft/core/index.js'
 
 export const MESSAGE_LIMITS = {
   /** Entries in one append. */

@@ -5,8 +5,8 @@
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
-import type { ReadState } from '../raft/index.js'
 import { LOG_LIMITS } from './limits.js'
+import type { ReadState } from './raft/core/index.js'
 
 interface Round {
   readonly promise: Promise<void>

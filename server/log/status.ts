@@ -1,9 +1,9 @@
 /** Builds the log's status from the Raft core's, and answers quorum questions about it. */
 import { type Configuration, logIndex, memberOf, type PeerId } from '@leasehold/protocol'
 import type { Transport } from '../ports/index.js'
-import type { PeerProgress, RaftStatus } from '../raft/index.js'
 import type { Recovered } from '../storage/index.js'
 import type { LogStatus, PeerStatus, ReplicationState } from './log.js'
+import type { PeerProgress, RaftStatus } from './raft/core/index.js'
 
 /** The configuration before any is applied: a standalone member is the sole voter, and a joining member knows none. */
 export function initialConfiguration(self: PeerId, seedPeers?: Readonly<Record<PeerId, string>>): Configuration {

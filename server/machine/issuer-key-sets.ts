@@ -1,5 +1,5 @@
 /**
- * The last key set that a member fetched from each JWT issuer. `server/access/key-set-sync.ts` writes and reads them.
+ * The last key set that a member fetched from each JWT issuer. `server/api/access/key-set-sync.ts` writes and reads them.
  */
 import { LIMITS, type Reply, type StoreKeySet } from '@leasehold/protocol'
 import { nameBytes, ROW_BYTES, textBytes } from './heap-bytes.js'

@@ -1,7 +1,7 @@
 /** Asks the other members for their request rates, problems and takes, and answers them, as a query on the peer port. */
 import { FORWARDED_CHANGE_FORMAT, memberOf } from '@leasehold/protocol'
-import type { ActivityWindow, AskPeers, MemberActivity } from '../http/index.js'
-import { checkObject, dialQuery, type PeerListener, QueryTimeouts } from '../peers/index.js'
+import type { ActivityWindow, AskPeers, MemberActivity } from '../api/http/index.js'
+import { checkObject, dialQuery, type PeerListener, QueryTimeouts } from '../net/peers/index.js'
 import type { ActivityQuery } from '../quota/index.js'
 import { holdsFormat, type Replica } from '../replica/index.js'
 

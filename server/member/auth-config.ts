@@ -6,13 +6,13 @@ import {
   type IssuerOptions,
   type KeyFile,
   readBootstrapKey,
-} from '../access/index.js'
-import type { ActivityWindow, MemberActivity } from '../http/index.js'
-import type { OriginRules } from '../http/request/origin-check.js'
-import { type Address, isLoopback, type PeerListener } from '../peers/index.js'
+} from '../api/access/index.js'
+import type { ActivityWindow, MemberActivity } from '../api/http/index.js'
+import type { OriginRules } from '../api/http/request/origin-check.js'
+import { type Address, isLoopback, type PeerListener } from '../net/peers/index.js'
+import type { TlsPaths } from '../net/tls/index.js'
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
-import type { TlsPaths } from '../tls/index.js'
 import { activityAsker } from './activity-query.js'
 import type { OnClose } from './certificates.js'
 import { realClock } from './clock.js'
@@ -59,7 +59,9 @@ export async function loadAuthConfig(
     options.keyFile === undefined ? null : await readBootstrapKey(options.keyFile, await mayHaveState(options))
   const issuers =
     options.issuers &&
-    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry, jwtCacheBytes))
+    (await (
+      await import('../api/access/issuers.js')
+    ).Issuers.start(options.issuers, realClock, telemetry, jwtCacheBytes))
   onClose(async () => issuers?.close())
   return { auth: { issuers, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }

@@ -14,7 +14,7 @@ import {
   peersOf,
 } from '@leasehold/protocol'
 import { bootstrapEntry } from '../machine/index.js'
-import { type BootstrapAnswer, bootstrapCluster, type PeerListener, queryPeer, VERSIONS } from '../peers/index.js'
+import { type BootstrapAnswer, bootstrapCluster, type PeerListener, queryPeer, VERSIONS } from '../net/peers/index.js'
 import type { Disk, Random } from '../ports/index.js'
 import {
   bootstrapDirectory,

@@ -1,8 +1,7 @@
 /** Loads the TLS credentials of the client, peer and gateway ports, validates them, and tracks their expiry and that of `--etcd-cert`. */
 import type { X509Certificate } from 'node:crypto'
 import { chainsTo, isValidAt } from '@leasehold/protocol'
-import type { EtcdCredentials } from '../etcd-client/index.js'
-import type { Telemetry } from '../ports/index.js'
+import type { EtcdCredentials } from '../log/etcd/index.js'
 import {
   type Authorities,
   Credentials,
@@ -12,7 +11,8 @@ import {
   memberMismatch,
   TlsFileError,
   type TlsPaths,
-} from '../tls/index.js'
+} from '../net/tls/index.js'
+import type { Telemetry } from '../ports/index.js'
 import { realClock } from './clock.js'
 import { checkEtcdCredentials } from './etcd-credentials.js'
 

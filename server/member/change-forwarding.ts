@@ -12,7 +12,7 @@ import {
   dialQuery,
   type PeerListener,
   parseAddress,
-} from '../peers/index.js'
+} from '../net/peers/index.js'
 import {
   type ChangeOutcome,
   type ClusterChange,

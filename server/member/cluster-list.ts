@@ -1,6 +1,6 @@
 /** Parses member lists as given on the command line: `n1=HOST:PORT,n2=HOST:PORT`. Pure. */
 import { checkMemberId, LIMITS } from '@leasehold/protocol'
-import { type Address, formatAddress, parseAddress } from '../peers/index.js'
+import { type Address, formatAddress, parseAddress } from '../net/peers/index.js'
 
 export interface ListedMember {
   readonly member: string

@@ -3,7 +3,7 @@
  * member that cannot open a data file has to exit.
  */
 import { readFileSync } from 'node:fs'
-import { HTTP_LIMITS } from '../http/limits.js'
+import { HTTP_LIMITS } from '../api/http/limits.js'
 
 /** Descriptors reserved for LevelDB tables, peer connections and Node itself. */
 const RESERVED_FILES = 2_048

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { promisify } from 'node:util'
-import type { ConsoleAsset } from '../http/index.js'
+import type { ConsoleAsset } from '../api/http/index.js'
 
 /** Where `console/build.mjs` puts the bundle. */
 const DIRECTORY = join(import.meta.dirname, '..', 'http', 'console-assets')

@@ -1,12 +1,12 @@
 /**
  * The files that tie a data directory to etcd. Each holds the directory's id, so it does not apply to what a recovery
- * creates in the same place. server/etcd/README.md has the states and their transitions.
+ * creates in the same place. server/log/external/README.md has the states and their transitions.
  *
  * `on-etcd` marks a copy of a log in etcd. Served with Raft, such a directory would fork the cluster. `import-target`
  * records where a server is being imported. Deleting it cancels an import that is not done, and cannot undo one that is.
  * `restore-target` records where a restored directory was imported, so that it is not imported a second time.
  */
-import type { EtcdLocation, ImportTarget } from '../etcd/index.js'
+import type { EtcdLocation, ImportTarget } from '../log/external/index.js'
 import type { Disk } from '../ports/index.js'
 import { PeeringError } from './peering.js'
 

@@ -1,7 +1,7 @@
 /** What a server needs from its consensus engine, built-in Raft or etcd, to go from a data directory to serving. */
 import type { ReplicatedLog } from '../log/index.js'
 import type { Machine } from '../machine/index.js'
-import type { PeerListener } from '../peers/index.js'
+import type { PeerListener } from '../net/peers/index.js'
 import type { Clock, Disk, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import type { Store } from '../storage/index.js'

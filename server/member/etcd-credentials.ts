@@ -1,6 +1,6 @@
 /** Checks the credential files for etcd at startup. The client rereads them later, and would only retry forever. */
-import type { EtcdCredentials } from '../etcd-client/index.js'
-import { certificateReader, readPem, TlsFileError } from '../tls/index.js'
+import type { EtcdCredentials } from '../log/etcd/index.js'
+import { certificateReader, readPem, TlsFileError } from '../net/tls/index.js'
 
 /** Throws TlsFileError. */
 export async function checkEtcdCredentials(files: EtcdCredentials, nowMs: number): Promise<void> {

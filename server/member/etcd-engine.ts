@@ -1,10 +1,10 @@
 /** Assembles the etcd engine from the real gRPC client and the peer port. Loaded only by a member that uses it. */
 import { peerIdOf } from '@leasehold/protocol'
-import { ETCD_LIMITS, EtcdSession, type SpaceOptions } from '../etcd/index.js'
-import { GrpcEtcd, type GrpcEtcdOptions } from '../etcd-client/index.js'
+import { GrpcEtcd, type GrpcEtcdOptions } from '../log/etcd/index.js'
+import { ETCD_LIMITS, EtcdSession, type SpaceOptions } from '../log/external/index.js'
 import type { ReplicatedLog } from '../log/index.js'
 import type { Machine } from '../machine/index.js'
-import { type PeerListener, TcpTransport } from '../peers/index.js'
+import { type PeerListener, TcpTransport } from '../net/peers/index.js'
 import { ETCD_UNUSABLE, type PeerPort, type Replica } from '../replica/index.js'
 import type { Store } from '../storage/index.js'
 import { createPeerPort, executeForwardedChange } from './change-forwarding.js'

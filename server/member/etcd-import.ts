@@ -1,6 +1,6 @@
 /**
  * `--etcd-import`: moves the directory of a Raft cluster's only member to etcd, as the same cluster. It checks the
- * directory, and orders its marks around the writes to etcd. server/etcd/README.md says why that order is safe.
+ * directory, and orders its marks around the writes to etcd. server/log/external/README.md says why that order is safe.
  */
 import { type Configuration, ETCD_IMPORT_FORMAT, logIndex, memberOf, type PeerId, peersOf } from '@leasehold/protocol'
 import {
@@ -11,7 +11,7 @@ import {
   NOTHING_MOVED,
   reservePrefix,
   type SpaceOptions,
-} from '../etcd/index.js'
+} from '../log/external/index.js'
 import type { Machine } from '../machine/index.js'
 import type { Disk } from '../ports/index.js'
 import { nextTokenFloor } from '../storage/index.js'

@@ -4,7 +4,13 @@
  * `--etcd-import`. All I/O goes through ports.
  */
 import { peerIdOf } from '@leasehold/protocol'
-import { EtcdLog, type EtcdSession, findOrCreateCluster, importRestored, type SpaceOptions } from '../etcd/index.js'
+import {
+  EtcdLog,
+  type EtcdSession,
+  findOrCreateCluster,
+  importRestored,
+  type SpaceOptions,
+} from '../log/external/index.js'
 import { bootstrapEntry, type Machine } from '../machine/index.js'
 import type { Disk, Random, Transport } from '../ports/index.js'
 import { bootstrapDirectory, RESTORED_NONCE, type Store } from '../storage/index.js'

@@ -1,5 +1,5 @@
 /** Runs `leasehold recover etcd` against the real etcd. Loaded only by that command. */
-import { type MoveReport, resumeAfterMove } from '../etcd/index.js'
+import { type MoveReport, resumeAfterMove } from '../log/external/index.js'
 import { EtcdError } from '../ports/index.js'
 import { realClock } from './clock.js'
 import type { EtcdSettings } from './etcd-engine.js'

@@ -1,7 +1,7 @@
 /** Connects a command to etcd, without a member. */
 import { randomBytes } from 'node:crypto'
-import { ETCD_LIMITS, EtcdSession } from '../etcd/index.js'
-import { GrpcEtcd } from '../etcd-client/index.js'
+import { GrpcEtcd } from '../log/etcd/index.js'
+import { ETCD_LIMITS, EtcdSession } from '../log/external/index.js'
 import { silent } from '../ports/index.js'
 import { realClock } from './clock.js'
 import { checkEtcdCredentials } from './etcd-credentials.js'

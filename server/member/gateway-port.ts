@@ -1,10 +1,10 @@
 /** Loads the credentials of the gateway port, and opens it. */
-import type { Gateway, GatewayOptions } from '../gateway/index.js'
-import { GATEWAY_LIMITS } from '../gateway/limits.js'
-import { readSecrets } from '../gateway/secrets.js'
-import { TrustedProxies } from '../gateway/trusted-proxies.js'
-import type { Address } from '../peers/index.js'
-import { type Credentials, TlsClientPort, type TlsPaths } from '../tls/index.js'
+import type { Gateway, GatewayOptions } from '../api/gateway/index.js'
+import { GATEWAY_LIMITS } from '../api/gateway/limits.js'
+import { readSecrets } from '../api/gateway/secrets.js'
+import { TrustedProxies } from '../api/gateway/trusted-proxies.js'
+import type { Address } from '../net/peers/index.js'
+import { type Credentials, TlsClientPort, type TlsPaths } from '../net/tls/index.js'
 import { realClock } from './clock.js'
 
 export interface GatewayConfig {
@@ -32,7 +32,7 @@ export async function loadGatewayPort(
   memberConnectionsMax: number,
 ): Promise<GatewayPort> {
   // Imported lazily, because it loads HTTP/2 and protobufjs.
-  const { Gateway } = await import('../gateway/index.js')
+  const { Gateway } = await import('../api/gateway/index.js')
   const options = {
     principal,
     secrets: secretFile === undefined ? null : await readSecrets(secretFile),

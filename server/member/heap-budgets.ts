@@ -8,11 +8,17 @@
  *   room of clients and waiting takes: a member that is so far behind is unready, and sends its clients away.
  */
 import { assertRules } from '@leasehold/protocol'
-import { HTTP_LIMITS } from '../http/limits.js'
-import { CLIENT_BYTES, INTAKE_LIMITS, QUOTA_CACHE_SIZES, QUOTA_LIMITS, type QuotaCacheSizes } from '../intake/index.js'
+import { HTTP_LIMITS } from '../api/http/limits.js'
+import {
+  CLIENT_BYTES,
+  INTAKE_LIMITS,
+  QUOTA_CACHE_SIZES,
+  QUOTA_LIMITS,
+  type QuotaCacheSizes,
+} from '../api/intake/index.js'
 import { STATE_BUDGET } from '../replica/propose/state-budget.js'
 import { USAGE_BUDGET } from '../replica/propose/usage-budget.js'
-import { SEND_BUFFERS } from '../services/index.js'
+import { SEND_BUFFERS } from './services/index.js'
 
 const MIB = 1_048_576
 

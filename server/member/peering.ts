@@ -1,5 +1,5 @@
 /** Interprets and validates `--cluster`, `--peer-listen` and `--peer-advertise`. Pure. */
-import { type Address, formatAddress, isLoopback, isWildcard, parseAddress } from '../peers/index.js'
+import { type Address, formatAddress, isLoopback, isWildcard, parseAddress } from '../net/peers/index.js'
 import { type ListedMember, parseCluster } from './cluster-list.js'
 
 export interface Peering {

@@ -3,9 +3,10 @@
  * answers peer queries, and runs the second-cluster guard and `--auto-replace`. All I/O goes through ports.
  */
 import { type Configuration, memberOf, type PeerId, peerIdOf, peersOf } from '@leasehold/protocol'
-import { RaftLog, type ReplicatedLog } from '../log/index.js'
+import type { ReplicatedLog } from '../log/index.js'
+import { RaftLog } from '../log/raft/index.js'
 import type { Machine } from '../machine/index.js'
-import { bootstrappedQueryHandler, formatAddress, parseQuery, TcpTransport } from '../peers/index.js'
+import { bootstrappedQueryHandler, formatAddress, parseQuery, TcpTransport } from '../net/peers/index.js'
 import type { Transport } from '../ports/index.js'
 import { AutoReplacer, type PeerPort, type Replica } from '../replica/index.js'
 import { RESTORED_NONCE, type Store, wasRestored } from '../storage/index.js'

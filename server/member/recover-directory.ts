@@ -6,7 +6,6 @@
 import { cp, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { LevelDisk, syncDirectory } from '../leveldb/disk.js'
 import {
   acceptLoss,
   IDENTITY_FILE,
@@ -20,6 +19,7 @@ import {
   SWITCHING_FILE,
   VOLUME_NAME,
 } from '../storage/index.js'
+import { LevelDisk, syncDirectory } from '../storage/leveldb/disk.js'
 import { wasImported } from './engine-file.js'
 
 /** The errors that indicate damage. Any other error is rethrown. */

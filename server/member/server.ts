@@ -7,10 +7,9 @@ import { randomBytes } from 'node:crypto'
 import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
 import { GROUP_FORMAT } from '@leasehold/protocol'
-import { installBootstrapKey, KeySetSync } from '../access/index.js'
-import type { HttpInfo, ServerTelemetry } from '../http/index.js'
-import type { Intake } from '../intake/index.js'
-import { LevelDisk } from '../leveldb/disk.js'
+import { installBootstrapKey, KeySetSync } from '../api/access/index.js'
+import type { HttpInfo, ServerTelemetry } from '../api/http/index.js'
+import type { Intake } from '../api/intake/index.js'
 import { timeoutScaleOf } from '../log/index.js'
 import { Machine } from '../machine/index.js'
 import {
@@ -22,12 +21,12 @@ import {
   type Sockets,
   scaledPeerLimits,
   tlsSockets,
-} from '../peers/index.js'
+} from '../net/peers/index.js'
+import { TlsClientPort } from '../net/tls/index.js'
 import type { Random } from '../ports/index.js'
 import { ReplicaLifecycle } from '../replica/index.js'
-import { createServices } from '../services/index.js'
 import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
-import { TlsClientPort } from '../tls/index.js'
+import { LevelDisk } from '../storage/leveldb/disk.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig, watchIssuerKeys, withIssuerKeys } from './auth-config.js'
 import { isEmpty } from './bootstrap.js'
@@ -51,6 +50,7 @@ import {
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
+import { createServices } from './services/index.js'
 import { StartupResponder } from './startup-responder.js'
 
 /** The listen backlog, capped by the kernel. A client that finds it full retries only after a second. */
@@ -190,7 +190,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   // During recovery, refuse connections: clients then fail over at once instead of waiting.
   if (!empty && config.address.port !== 0) await responder.stopListening()
   // Loading the HTTP module is the slowest step besides recovery, so it overlaps with bootstrap and recovery.
-  const loading = import('../http/index.js')
+  const loading = import('../api/http/index.js')
   if (empty) {
     await engine.bootstrapOrJoin()
     responder.setStatus('starting')

@@ -6,12 +6,12 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Server as HttpsServer } from 'node:https'
 import { type AddressInfo, Server as TcpServer } from 'node:net'
-import { HTTP_LIMITS } from '../http/limits.js'
-import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
-import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
-import { drainAcceptQueue } from '../listener/index.js'
-import { type Address, isWildcard, listenOptions } from '../peers/index.js'
-import type { TlsClientPort } from '../tls/index.js'
+import { HTTP_LIMITS } from '../api/http/limits.js'
+import { handleClientError, rejectExpectation } from '../api/http/request/client-error.js'
+import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../api/http/request/problem.js'
+import { drainAcceptQueue } from '../net/listener/index.js'
+import { type Address, isWildcard, listenOptions } from '../net/peers/index.js'
+import type { TlsClientPort } from '../net/tls/index.js'
 
 const RETRY_AFTER_MS = 1_000
 const ACCEPT_MS_MAX = 1_000

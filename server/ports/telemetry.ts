@@ -1,6 +1,6 @@
 /** Metrics and log events. Production sends them to prom-client and pino; tests collect them in arrays. */
 
-/** All gauge names. The compiler requires a HELP text for each in server/http/observability/telemetry.ts. */
+/** All gauge names. The compiler requires a HELP text for each in server/api/http/observability/telemetry.ts. */
 export type GaugeName =
   | 'ready'
   | 'leading'

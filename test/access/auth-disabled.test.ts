@@ -1,7 +1,7 @@
 /** With authentication disabled: cross-origin web pages are rejected, and an exposed member serves no requests. */
 
 import { awaitedInitializer, originRulesFor } from '#server/member/auth-config.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { serve } from '../support/member.js'

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
-import { hashKey, newKey } from '#server/access/index.js'
+import { hashKey, newKey } from '#server/api/access/index.js'
 import t, { type Test } from '#tap'
 import { pause, startServing } from '../support/memory-cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'

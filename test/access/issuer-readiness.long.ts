@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
-import { newKey } from '#server/access/index.js'
+import { newKey } from '#server/api/access/index.js'
 import t, { containing, type Test } from '#tap'
 import { scratch } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'

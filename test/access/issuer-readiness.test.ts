@@ -1,7 +1,7 @@
 /** When a member without the keys of any JWT issuer is ready, in virtual time. */
-import type { IssuerKey } from '#server/access/issuer-keys.js'
-import { IssuerReadiness, type IssuerReadinessOptions, type PeerReport } from '#server/access/issuer-readiness.js'
-import { ACCESS_LIMITS } from '#server/access/limits.js'
+import type { IssuerKey } from '#server/api/access/issuer-keys.js'
+import { IssuerReadiness, type IssuerReadinessOptions, type PeerReport } from '#server/api/access/issuer-readiness.js'
+import { ACCESS_LIMITS } from '#server/api/access/limits.js'
 import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 

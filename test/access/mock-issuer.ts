@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { createServer as createSecureServer } from 'node:https'
 import { SignJWT } from 'jose'
 import type { Test } from 'tap'
-import type { IssuerOptions } from '#server/access/index.js'
+import type { IssuerOptions } from '#server/api/access/index.js'
 import { listenOnFreePort } from '../support/listen.js'
 
 export interface SigningKey {

@@ -2,7 +2,7 @@
 import { generateKeyPairSync } from 'node:crypto'
 import { dispatch } from '@leasehold/server/cli'
 import { loadCredentials } from '#server/member/certificates.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { leasehold } from '../support/process.js'

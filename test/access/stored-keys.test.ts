@@ -1,9 +1,9 @@
 /** The copy of fetched issuer keys in the replicated state. */
 import type { ServerResponse } from 'node:http'
 import { LIMITS } from '@leasehold/protocol'
-import { type IssuerOptions, KeySetSync } from '#server/access/index.js'
-import { Issuers } from '#server/access/issuers.js'
-import { ACCESS_LIMITS } from '#server/access/limits.js'
+import { type IssuerOptions, KeySetSync } from '#server/api/access/index.js'
+import { Issuers } from '#server/api/access/issuers.js'
+import { ACCESS_LIMITS } from '#server/api/access/limits.js'
 import { realClock } from '#server/member/clock.js'
 import t, { type Test } from '#tap'
 import { startServing } from '../support/memory-cluster.js'

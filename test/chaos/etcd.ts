@@ -10,7 +10,7 @@ import { Keys } from '@leasehold/server/etcd'
 import { EtcdCluster, type EtcdNode } from '#bench/system/etcd-cluster.js'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
-import { GrpcEtcd } from '#server/etcd-client/index.js'
+import { GrpcEtcd } from '#server/log/etcd/index.js'
 import { waitFor } from '../support/until.js'
 import { atExit, killAtExit } from './exit-hooks.js'
 

@@ -1,7 +1,7 @@
 /** A client without `endpoints` reads the CLI's environment variables. */
 import { type CreateClientOptions, createClient, createLeaseClient, systemEnvironment } from '@leasehold/client'
 import { clientFlags } from '#server/cli/flags/client.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 import { AccessFixture } from '../access/fixture.js'
 import { CertificateFiles } from '../support/certificate-files.js'

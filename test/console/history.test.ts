@@ -2,8 +2,8 @@
 import { detailsOf } from '@leasehold/console/views/history/describe-event.js'
 import { queriesOf, startingAt } from '@leasehold/console/views/history/filters.js'
 import { search } from '@leasehold/console/views/history/search.js'
-import { eventBody } from '#server/http/routes/history.js'
-import type { Body } from '#server/http/schemas/bodies.js'
+import { eventBody } from '#server/api/http/routes/history.js'
+import type { Body } from '#server/api/http/schemas/bodies.js'
 import t from '#tap'
 import { event } from '../support/event.js'
 

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { explainFailure, explainUnready } from '@leasehold/console/app/outage.js'
 import { ANCHORS, PROBLEM_ANCHORS } from '@leasehold/console/app/runbook-anchors.js'
-import { checkReadiness } from '#server/http/routes/health.js'
+import { checkReadiness } from '#server/api/http/routes/health.js'
 import { loadConsoleAssets } from '#server/member/console-assets.js'
 import t from '#tap'
 
@@ -20,7 +20,7 @@ t.test('the bundle has the entry of every banner', async (t) => {
 
 t.test('every problem that a member reports has an entry', async (t) => {
   const sources = ['problems', 'etcd-problems', 'peer-links'].map((name) =>
-    read(`server/http/observability/${name}.ts`),
+    read(`server/api/http/observability/${name}.ts`),
   )
   const codes = new Set(sources.join().match(/(?<=')[A-Z]+(?:_[A-Z]+)*(?=')/g))
   t.same([...codes].sort(), Object.keys(PROBLEM_ANCHORS).sort())

@@ -12,7 +12,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import { outputOf, programsMissing } from './programs.js'
 import type { KubeObject } from './render.js'
 

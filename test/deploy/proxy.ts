@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import type { Test } from 'tap'
 import { nginxTempPaths } from '#bench/system/nginx.js'
 import { freePorts } from '#bench/system/ports.js'
-import type { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import type { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import { scratch } from '../support/process.js'
 import { eventually, shippedFile } from './shipped-file.js'
 

@@ -1,12 +1,12 @@
 /** The table of memory budgets in deploy.md. */
-import { HTTP_LIMITS } from '#server/http/limits.js'
-import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
-import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { HTTP_LIMITS } from '#server/api/http/limits.js'
+import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/api/intake/client-memory.js'
+import { INTAKE_LIMITS } from '#server/api/intake/limits.js'
+import { SESSION_LIMITS } from '#server/api/session/limits.js'
 import { ROW_BYTES } from '#server/machine/heap-bytes.js'
 import { type HeapBudgets, heapBudgets, lendableBytes, quotaCacheSizes } from '#server/member/heap-budgets.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
 import { waitingTakeBytes } from '#server/quota/memory.js'
-import { SESSION_LIMITS } from '#server/session/limits.js'
 import { table } from './markdown.js'
 
 const MIB = 1_048_576

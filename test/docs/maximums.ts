@@ -1,11 +1,11 @@
 /** The tables of maximums.md. The labels are written here, and the values come from the limit constants. */
 import { LIMITS as L } from '@leasehold/protocol'
-import { HTTP_LIMITS as HTTP } from '#server/http/limits.js'
-import { INTAKE_LIMITS as INTAKE } from '#server/intake/limits.js'
-import { PUBLISH_LIMITS as PUBLISH } from '#server/publish/limits.js'
+import { HTTP_LIMITS as HTTP } from '#server/api/http/limits.js'
+import { INTAKE_LIMITS as INTAKE } from '#server/api/intake/limits.js'
+import { SESSION_LIMITS as SESSION } from '#server/api/session/limits.js'
+import { PUBLISH_LIMITS as PUBLISH } from '#server/pool/publish/limits.js'
 import { QUOTA_LIMITS as QUOTA } from '#server/quota/limits.js'
 import { REPLICA_LIMITS as REPLICA } from '#server/replica/limits.js'
-import { SESSION_LIMITS as SESSION } from '#server/session/limits.js'
 import { type Regions, table } from './markdown.js'
 
 /** Formats a value in the largest unit that divides it. */

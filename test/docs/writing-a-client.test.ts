@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { HTTP_LIMITS } from '#server/http/limits.js'
+import { HTTP_LIMITS } from '#server/api/http/limits.js'
 import t from '#tap'
 
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8')

@@ -1,7 +1,7 @@
 /** When a member takes over from a leader that it no longer hears. */
 import { peerIdOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import { FailureDetector } from '#server/etcd/failure-detector.js'
+import { FailureDetector } from '#server/log/external/failure-detector.js'
 import t from '#tap'
 
 const [SELF, LEADER, OTHER] = [peerIdOf('a', '1'), peerIdOf('b', '1'), peerIdOf('c', '1')]

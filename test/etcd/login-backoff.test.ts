@@ -1,6 +1,6 @@
 /** The pauses between attempts with a password that etcd has rejected. */
 
-import { LoginBackoff } from '#server/etcd-client/login-backoff.js'
+import { LoginBackoff } from '#server/log/etcd/login-backoff.js'
 import t from '#tap'
 
 const REJECTED = 'etcdserver: authentication failed, invalid user ID or password'

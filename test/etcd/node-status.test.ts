@@ -1,9 +1,9 @@
 /** Reading a node's status from each kind of etcd release, and from a `/metrics` that misbehaves. */
 import { createServer, type RequestListener } from 'node:http'
-import { toEtcdError } from '#server/etcd-client/errors.js'
-import { METRICS_BYTES_MAX, MetricsReader, parseMetrics } from '#server/etcd-client/metrics-reader.js'
-import { completeSize, type NodeAccess, readStatus } from '#server/etcd-client/node-status.js'
-import { ALARMS, COMPACT, MEMBERS, type Method, STATUS, TXN } from '#server/etcd-client/schema.js'
+import { toEtcdError } from '#server/log/etcd/errors.js'
+import { METRICS_BYTES_MAX, MetricsReader, parseMetrics } from '#server/log/etcd/metrics-reader.js'
+import { completeSize, type NodeAccess, readStatus } from '#server/log/etcd/node-status.js'
+import { ALARMS, COMPACT, MEMBERS, type Method, STATUS, TXN } from '#server/log/etcd/schema.js'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../support/listen.js'
 import { HANG_MS } from '../support/until.js'

@@ -3,8 +3,8 @@
  */
 import { LIMITS, OFFER, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import { DEFAULT_LOAD_SHEDDING } from '#server/http/request/load-shedding-headers.js'
-import { RequestDispatcher } from '#server/intake/index.js'
+import { DEFAULT_LOAD_SHEDDING } from '#server/api/http/request/load-shedding-headers.js'
+import { RequestDispatcher } from '#server/api/intake/index.js'
 import t from '#tap'
 import { acquire, release, renew, request } from '../replica/support/commands.js'
 import { virtualNetwork } from '../support/memory-cluster.js'

@@ -1,8 +1,8 @@
 /** The decoders of HTTP request bodies. */
 
 import { encode } from '@msgpack/msgpack'
-import { HTTP_LIMITS } from '#server/http/limits.js'
-import { parseJson, parseMsgpack } from '#server/http/request/content-negotiation.js'
+import { HTTP_LIMITS } from '#server/api/http/limits.js'
+import { parseJson, parseMsgpack } from '#server/api/http/request/content-negotiation.js'
 import { rejections, SPEC, type Targets } from './targets.js'
 
 const { bodyBytesMax: bytesMax, bodyDepthMax } = HTTP_LIMITS

@@ -7,8 +7,8 @@ import {
   frozenPoolProblems,
   memberProblems,
   nameProblems,
-} from '#server/http/observability/problems.js'
-import { ActivityMeter, type ActivitySeries, toSeries } from '#server/intake/activity.js'
+} from '#server/api/http/observability/problems.js'
+import { ActivityMeter, type ActivitySeries, toSeries } from '#server/api/intake/activity.js'
 import { loadConsoleAssets } from '#server/member/console-assets.js'
 import t, { type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'

@@ -1,5 +1,5 @@
 import { Histogram as PromHistogram, Registry } from 'prom-client'
-import { Histogram, registerHistograms } from '#server/http/observability/histogram.js'
+import { Histogram, registerHistograms } from '#server/api/http/observability/histogram.js'
 import t from '#tap'
 
 t.test("histograms print the same text as prom-client's, with and without labels", async (t) => {

@@ -1,6 +1,6 @@
 /** Which jobs the metrics name, and how they count the others. */
 import type { JobView } from '@leasehold/server/replica'
-import { jobMetrics } from '#server/http/observability/job-metrics.js'
+import { jobMetrics } from '#server/api/http/observability/job-metrics.js'
 import t from '#tap'
 import { failingJob } from '../support/job-views.js'
 

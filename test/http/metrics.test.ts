@@ -4,7 +4,7 @@ import { checkPoolSpec, LIMITS, logIndex, type PoolView } from '@leasehold/proto
 import { ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
-import { poolMetrics } from '#server/http/observability/pool-metrics.js'
+import { poolMetrics } from '#server/api/http/observability/pool-metrics.js'
 import t from '#tap'
 import { createApp } from '../support/member.js'
 import { VirtualClock } from '../support/virtual-clock.js'

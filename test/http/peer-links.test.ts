@@ -2,7 +2,7 @@
 import { ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
-import { linkProblems } from '#server/http/observability/peer-links.js'
+import { linkProblems } from '#server/api/http/observability/peer-links.js'
 import t from '#tap'
 import { createApp } from '../support/member.js'
 import { inProcess } from '../support/process.js'

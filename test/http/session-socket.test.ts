@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { WebSocket, WebSocketServer } from 'ws'
-import { SessionSocket } from '#server/http/connection/session-socket.js'
-import { SMALL_MESSAGE_BYTES_MAX } from '#server/http/connection/small-message.js'
+import { SessionSocket } from '#server/api/http/connection/session-socket.js'
+import { SMALL_MESSAGE_BYTES_MAX } from '#server/api/http/connection/small-message.js'
 import t from '#tap'
 
 t.test('a session learns when its queued messages have been written, however many there are', async (t) => {

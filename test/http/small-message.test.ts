@@ -1,5 +1,5 @@
 import { createRequire } from 'node:module'
-import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from '#server/http/connection/small-message.js'
+import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from '#server/api/http/connection/small-message.js'
 import t from '#tap'
 
 const { Sender } = createRequire(import.meta.url)('ws') as {

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFil
 import { dirname, join } from 'node:path'
 import { freePorts } from '#bench/system/ports.js'
 import { manifestOf } from '#packaging/workspaces.mjs'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t, { containing } from '#tap'
 import { programsMissing } from '../deploy/programs.js'
 import { notificationSocket, startUnit, unitCommand } from '../deploy/systemd-unit.js'

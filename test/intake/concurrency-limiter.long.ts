@@ -1,7 +1,7 @@
 /** The concurrency limiter in front of a simulated member: what it admits under overload, and for which principals. */
 import { CRITICALITY, OP } from '@leasehold/protocol'
-import { ConcurrencyLimiter } from '#server/intake/limiter/concurrency-limiter.js'
-import { LIMITER } from '#server/intake/limits.js'
+import { ConcurrencyLimiter } from '#server/api/intake/limiter/concurrency-limiter.js'
+import { LIMITER } from '#server/api/intake/limits.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
 import { type MemberOptions, SimulatedMember } from './simulated-load.js'

@@ -1,7 +1,7 @@
 /** The cap on a heavy client's in-flight writes follows the delay that other clients see. */
 
-import { HeavyClientCap } from '#server/intake/limiter/heavy-client-cap.js'
-import { LIMITER } from '#server/intake/limits.js'
+import { HeavyClientCap } from '#server/api/intake/limiter/heavy-client-cap.js'
+import { LIMITER } from '#server/api/intake/limits.js'
 import t from '#tap'
 
 function after(

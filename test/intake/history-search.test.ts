@@ -1,7 +1,7 @@
 /** Searching a long history by type, principal, holder and role, on real storage. */
 import { type HistoryEvent, historySeq, parseEventTypes } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import { AuthContext, ClientMemory, type Intake, type PageQuery, readHistoryPage } from '#server/intake/index.js'
+import { AuthContext, ClientMemory, type Intake, type PageQuery, readHistoryPage } from '#server/api/intake/index.js'
 import t from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { bootstrapped, eventOf, openOn } from '../storage/support/fixtures.js'

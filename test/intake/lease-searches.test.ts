@@ -1,9 +1,9 @@
 /** How a member schedules lease searches, in virtual time. */
 import { Rights } from '@leasehold/protocol'
-import { AuthContext } from '#server/intake/auth-context.js'
-import { CLIENT_BYTES, ClientMemory } from '#server/intake/client-memory.js'
-import { LeaseSearches, type SearchQuery } from '#server/intake/lease-searches.js'
-import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { AuthContext } from '#server/api/intake/auth-context.js'
+import { CLIENT_BYTES, ClientMemory } from '#server/api/intake/client-memory.js'
+import { LeaseSearches, type SearchQuery } from '#server/api/intake/lease-searches.js'
+import { INTAKE_LIMITS } from '#server/api/intake/limits.js'
 import t from '#tap'
 import { acquire, Driver } from '../machine/driver.js'
 import { VirtualClock } from '../support/virtual-clock.js'

@@ -1,7 +1,7 @@
 /** Properties of the concurrency limiter that hold after any history of loads, CPU speeds and disk latencies. */
 import assert from 'node:assert/strict'
 import { CRITICALITY, OP } from '@leasehold/protocol'
-import { LIMITER } from '#server/intake/limits.js'
+import { LIMITER } from '#server/api/intake/limits.js'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { SimulatedMember } from './simulated-load.js'

@@ -1,6 +1,6 @@
 /** The states of the concurrency limiter: the transition function, and the paths that simulated loads take. */
 
-import { type LimiterState, nextState } from '#server/intake/limiter/concurrency-limiter.js'
+import { type LimiterState, nextState } from '#server/api/intake/limiter/concurrency-limiter.js'
 import t from '#tap'
 import { SimulatedMember } from './simulated-load.js'
 

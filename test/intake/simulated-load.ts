@@ -4,8 +4,8 @@
  * Tests can thus check the limiter's effect on goodput and latency in milliseconds of real time.
  */
 import { OP } from '@leasehold/protocol'
-import { ConcurrencyLimiter, type PrincipalLoad } from '#server/intake/limiter/concurrency-limiter.js'
-import { SESSION_LIMITS } from '#server/session/limits.js'
+import { ConcurrencyLimiter, type PrincipalLoad } from '#server/api/intake/limiter/concurrency-limiter.js'
+import { SESSION_LIMITS } from '#server/api/session/limits.js'
 
 export interface Load {
   /** Writes per second, evenly spaced. */

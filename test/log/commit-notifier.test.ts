@@ -1,6 +1,6 @@
 /** When the leader sends a new commit index: after a short delay, or immediately if a follower may be waiting. */
 import { LOG_LIMITS, type ReplicaEntry } from '@leasehold/server/log'
-import { CommitNotifier } from '#server/log/commit-notifier.js'
+import { CommitNotifier } from '#server/log/raft/commit-notifier.js'
 import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 

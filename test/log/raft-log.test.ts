@@ -1,6 +1,7 @@
 import { clusterMs, INTERNAL_OP, incarnation, logIndex, term, wallMs } from '@leasehold/protocol'
-import { type Draft, type LogListener, RaftLog } from '@leasehold/server/log'
+import type { Draft, LogListener } from '@leasehold/server/log'
 import { silent } from '@leasehold/server/ports'
+import { RaftLog } from '@leasehold/server/raft-log'
 import t from '#tap'
 import { FakeStore } from '../replica/support/fakes.js'
 import { realRandom } from '../support/real.js'

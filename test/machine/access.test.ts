@@ -15,8 +15,8 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
-import { AuthContext } from '#server/intake/auth-context.js'
-import { authorizeCommand } from '#server/intake/permissions.js'
+import { AuthContext } from '#server/api/intake/auth-context.js'
+import { authorizeCommand } from '#server/api/intake/permissions.js'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { detailOf } from '../support/replies.js'

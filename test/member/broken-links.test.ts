@@ -1,5 +1,5 @@
 /** Running members that cannot reach each other are reported by every member, and nothing else is. */
-import { linkProblems } from '#server/http/observability/peer-links.js'
+import { linkProblems } from '#server/api/http/observability/peer-links.js'
 import type { Replica } from '#server/replica/index.js'
 import t from '#tap'
 import { onModel } from '../etcd/support/cluster.js'

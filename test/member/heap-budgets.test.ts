@@ -1,7 +1,8 @@
 /** The budgets fit every heap, and the heaps in the manual keep the maximums that releases documented. */
-import { HTTP_LIMITS } from '#server/http/limits.js'
-import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/intake/client-memory.js'
-import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { HTTP_LIMITS } from '#server/api/http/limits.js'
+import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/api/intake/client-memory.js'
+import { INTAKE_LIMITS } from '#server/api/intake/limits.js'
+import { SESSION_LIMITS } from '#server/api/session/limits.js'
 import {
   assertHeapBudgets,
   connectionsOverMax,
@@ -9,9 +10,8 @@ import {
   lendableBytes,
   quotaCacheSizes,
 } from '#server/member/heap-budgets.js'
-import { PUBLISH_LIMITS } from '#server/publish/limits.js'
+import { PUBLISH_LIMITS } from '#server/pool/publish/limits.js'
 import { QUOTA_LIMITS } from '#server/quota/limits.js'
-import { SESSION_LIMITS } from '#server/session/limits.js'
 import t from '#tap'
 
 const MIB = 1_048_576

@@ -1,8 +1,8 @@
 import { Duplex } from 'node:stream'
 import { PEER_LIMITS } from '@leasehold/server/peers'
 import { CHANNEL } from '@leasehold/server/ports'
-import { CONTROL, FRAME_HEADER_BYTES, FrameReader } from '#server/peers/frames.js'
-import { Link } from '#server/peers/link.js'
+import { CONTROL, FRAME_HEADER_BYTES, FrameReader } from '#server/net/peers/frames.js'
+import { Link } from '#server/net/peers/link.js'
 import t from '#tap'
 
 /** A link that the test ticks by hand, and the frames that it has written. */

@@ -3,7 +3,7 @@ import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/
 import { Credentials, memberMismatch } from '@leasehold/server/tls'
 import { toTlsOptions, validateTlsSettings } from '#server/cli/flags/tls.js'
 import { checkMemberCertificate, identifiesMembers, loadCredentials } from '#server/member/certificates.js'
-import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/net/tls/certificate-authority.js'
 import t, { containing, type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'

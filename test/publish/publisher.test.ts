@@ -10,7 +10,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } from '@leasehold/server/publish'
-import { ClientMemory, USE } from '#server/intake/client-memory.js'
+import { ClientMemory, USE } from '#server/api/intake/client-memory.js'
 import t, { type Test } from '#tap'
 import { EmptyState } from '../support/empty-state.js'
 import { poolMap, worker, workers } from '../support/pool-maps.js'

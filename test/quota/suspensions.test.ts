@@ -18,7 +18,7 @@ import {
 } from '@leasehold/protocol'
 import { RequestDispatcher } from '@leasehold/server/intake'
 import { type Admission, type Denial, encodeDecision } from '@leasehold/server/quota'
-import { redact } from '#server/intake/permissions.js'
+import { redact } from '#server/api/intake/permissions.js'
 import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
 import { decisionOf, withDecisions } from '../support/decisions.js'

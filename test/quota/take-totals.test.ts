@@ -1,7 +1,7 @@
 /** The totals of takes never decrease, whatever happens to the recent counts, and only some quotas are named. */
 import { LIMITS } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L, NO_TAKES, QuotaActivity } from '@leasehold/server/quota'
-import { takeMetrics } from '#server/http/observability/quota-metrics.js'
+import { takeMetrics } from '#server/api/http/observability/quota-metrics.js'
 import t from '#tap'
 
 const HOUR_MS = 3_600_000

@@ -5,11 +5,11 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { decodeCommands, formatOf, INTERNAL_OP, unpack } from '@leasehold/protocol'
-import { LevelDisk } from '#server/leveldb/disk.js'
 import { decodeIdentity } from '#server/storage/format/identity.js'
 import { KIND } from '#server/storage/format/key-layout.js'
 import { readRow } from '#server/storage/format/rows.js'
 import { decodeSegmentRow } from '#server/storage/history/read-rows.js'
+import { LevelDisk } from '#server/storage/leveldb/disk.js'
 import { readEntry } from '#server/storage/log/entries.js'
 
 const BOUNDS = { depthMax: 4, itemsMax: 1_000_000 }

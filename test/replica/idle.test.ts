@@ -1,7 +1,7 @@
 /** An idle member skips every second tick, without affecting anything that counts ticks. */
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
-import { SkippedTick } from '#server/log/skipped-tick.js'
+import { SkippedTick } from '#server/log/raft/skipped-tick.js'
 import { Ticks } from '#server/replica/ticks.js'
 import t from '#tap'
 import fc from '../support/fast-check.js'

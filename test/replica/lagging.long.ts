@@ -3,7 +3,7 @@
 import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
-import { CorruptionStepDown, type StepDownHooks } from '#server/log/corruption-step-down.js'
+import { CorruptionStepDown, type StepDownHooks } from '#server/log/raft/corruption-step-down.js'
 import t, { type Test } from '#tap'
 import type { MemoryMember } from '../support/memory-member.js'
 import { tokenOf } from '../support/replies.js'

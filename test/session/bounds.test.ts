@@ -4,7 +4,7 @@ import { ERRORS, errorOfWire, OK, OP, QUEUED, waiterId } from '@leasehold/protoc
 import type { IntakeLimits } from '@leasehold/server/intake'
 import { createServices } from '@leasehold/server/services'
 import type { SessionLimits } from '@leasehold/server/session'
-import { SESSION_LIMITS } from '#server/session/limits.js'
+import { SESSION_LIMITS } from '#server/api/session/limits.js'
 import t from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readlinkSync, renameSync, rmSync, symlinkSync,
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import type { CertificateAuthority, IssuedCertificate } from '#server/tls/certificate-authority.js'
+import type { CertificateAuthority, IssuedCertificate } from '#server/net/tls/certificate-authority.js'
 
 export class CertificateFiles {
   readonly #folder = mkdtempSync(join(tmpdir(), 'leasehold-tls-'))

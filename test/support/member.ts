@@ -1,10 +1,10 @@
 /** An in-memory member: the real state machine, log, store, replica and services, optionally served over HTTP. */
 import { type App, createHttp, type HttpOptions } from '@leasehold/server/http'
 import { createIntake } from '@leasehold/server/intake'
-import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Clock, Telemetry } from '@leasehold/server/ports'
 import type { QuotaService } from '@leasehold/server/quota'
+import { RaftLog } from '@leasehold/server/raft-log'
 import type { Replica } from '@leasehold/server/replica'
 import { createServices, type Services, type ServicesSettings } from '@leasehold/server/services'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'

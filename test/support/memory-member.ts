@@ -2,9 +2,10 @@
 import { TestMachine, TestNetwork } from '@leasehold/client/testing'
 import { type ClientCommand, FORMATS, type PeerId, peerIdOf, type Reply } from '@leasehold/protocol'
 import type { Intake } from '@leasehold/server/intake'
-import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
+import type { ReplicatedLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine } from '@leasehold/server/machine'
 import { type Disk, type Random, silent, type Telemetry, type Transport } from '@leasehold/server/ports'
+import { RaftLog } from '@leasehold/server/raft-log'
 import { ReplicaLifecycle, type ReplicaOptions } from '@leasehold/server/replica'
 import { createServices, type Services } from '@leasehold/server/services'
 import type { Sessions, Socket, SocketHandle } from '@leasehold/server/session'
@@ -16,7 +17,7 @@ import {
   openStore,
   type Store,
 } from '@leasehold/server/storage'
-import { Authenticator } from '#server/access/index.js'
+import { Authenticator } from '#server/api/access/index.js'
 import { Inbox } from './inbox.js'
 import type { MemoryCluster, PeerNetwork } from './memory-cluster.js'
 

@@ -35,8 +35,8 @@ export const INVALID_SAMPLES: readonly InvalidSample[] = [
     'console.log(1)',
   ]),
   ...samplesFor('noRestrictedGlobals', 'protocol/x.ts', ['const now = new Date()']),
-  ...samplesFor('noRestrictedGlobals', 'server/raft/x.ts', ['const now = new Date()']),
-  ...samplesFor('noRestrictedGlobals', 'server/forecast/x.ts', ['const now = new Date()']),
+  ...samplesFor('noRestrictedGlobals', 'server/log/raft/core/x.ts', ['const now = new Date()']),
+  ...samplesFor('noRestrictedGlobals', 'server/pool/forecast/x.ts', ['const now = new Date()']),
   ...samplesFor('synchronous and deterministic', MACHINE, [
     'const x = Math.random()',
     `const x = \`\${Math . random()}\``,

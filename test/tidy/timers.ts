@@ -6,9 +6,11 @@ const FAKED =
 const COMMENT = /^ *(?:\/\/|\/?\*).*$/gm
 
 /** What the test cluster runs of the client and the server. */
-const SIMULATED = /^(?:client|server\/(?:storage|log|replica|quota|publish|intake|session|services))\//
-/** The real clocks and sockets, which the test cluster replaces. */
-const REAL = /^client\/(?:time\/clocks|transport\/(?:socket|dns-lookup|tls-context))\.ts$/
+const SIMULATED =
+  /^(?:client|server\/(?:storage|log|replica|quota|pool\/publish|api\/(?:intake|session)|member\/services))\//
+/** The real clocks, sockets and stores, which the test cluster replaces. */
+const REAL =
+  /^client\/(?:time\/clocks|transport\/(?:socket|dns-lookup|tls-context))\.ts$|^server\/(?:log\/etcd|storage\/leveldb)\//
 
 export const timerRule: LintRule = {
   title: 'code that runs in the test cluster uses no global timer or clock',

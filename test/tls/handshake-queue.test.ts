@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import { LINE_PROTOCOL } from '@leasehold/protocol'
 import { SLOW_CLIENT_LIMITS } from '@leasehold/server/ports'
-import { HANDSHAKE_QUEUE, HandshakeQueue } from '#server/tls/handshake-queue.js'
+import { HANDSHAKE_QUEUE, HandshakeQueue } from '#server/net/tls/handshake-queue.js'
 import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 

@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
 import { certificateReader, dnsNamesOf, TlsFileError } from '@leasehold/server/tls'
-import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 
 const HOUR_MS = 3_600_000

@@ -1,5 +1,5 @@
 /** The types of the responses that the CLI receives. It may talk to a member of any released version. */
-import type { BodyName, Body as CurrentBody } from '../../http/schemas/bodies.js'
+import type { BodyName, Body as CurrentBody } from '../../api/http/schemas/bodies.js'
 
 type GrantFields = 'slot' | 'slots' | 'clusterId' | 'clusterMs'
 type KeyFields = 'expiresAt' | 'expired'

@@ -3,7 +3,7 @@
  */
 import { resolve } from 'node:path'
 import { trustStoreOf, UNKNOWN_CA_CODES } from '@leasehold/protocol'
-import type { Authorities, Identity } from '../../tls/index.js'
+import type { Authorities, Identity } from '../../net/tls/index.js'
 import { CliError, EXIT } from '../framework/command.js'
 
 /** File paths, and the name to verify instead of each URL's host. */
@@ -31,7 +31,7 @@ export function tlsReader({ ca, cert, key }: ClientTls): () => Promise<TlsPem> {
     if ((ca ?? cert ?? key) === undefined) return {}
     checkKeyPair({ cert, key })
     // Most commands use no TLS, and start faster without this module.
-    const { certificateReader, readPem, TlsFileError } = await import('../../tls/index.js')
+    const { certificateReader, readPem, TlsFileError } = await import('../../net/tls/index.js')
     const reread = async <T>(previous: T | undefined, read: () => Promise<T>): Promise<T> => {
       try {
         return await read()

@@ -114,7 +114,7 @@ export const recoverQuorum = command({
     ]
     if (into === undefined || missing.length > 0) throw new UsageError(missing)
     const { recoverLostQuorum, StorageError } = await import('../../storage/index.js')
-    const { LevelDisk } = await import('../../leveldb/disk.js')
+    const { LevelDisk } = await import('../../storage/leveldb/disk.js')
     const options = await newClusterOptions(settings)
     try {
       const { lost, tokenFloor } = await recoverLostQuorum(new LevelDisk(data), new LevelDisk(into), options)

@@ -1,11 +1,11 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
 import { FIRST_FORMAT, FORMATS, lacksUnit, parseDuration } from '@leasehold/protocol'
 import closeWithGrace from 'close-with-grace'
-import { GATEWAY_LIMITS } from '../../gateway/limits.js'
-import type { ServerTelemetry } from '../../http/index.js'
+import { GATEWAY_LIMITS } from '../../api/gateway/limits.js'
+import type { ServerTelemetry } from '../../api/http/index.js'
 import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
 import type { RunningServer, ServerConfig } from '../../member/server.js'
-import { parseAddress } from '../../peers/index.js'
+import { parseAddress } from '../../net/peers/index.js'
 import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
 import { etcdFlags, toEtcdSettings, validateEtcdSettings } from '../flags/etcd.js'
@@ -216,7 +216,7 @@ const consoleUrl = (url: string): string =>
 
 /** Imports lazily, as `start` does, because no other command needs these libraries. */
 async function createTelemetry(settings: ServeSettings, io: Io) {
-  const { ServerTelemetry } = await import('../../http/observability/telemetry.js')
+  const { ServerTelemetry } = await import('../../api/http/observability/telemetry.js')
   const { createLogger } = await import('../process/logger.js')
   const format = settings['log-format'] === 'auto' ? (process.stdout.isTTY ? 'text' : 'json') : settings['log-format']
   const level = settings['log-level']
@@ -226,7 +226,7 @@ async function createTelemetry(settings: ServeSettings, io: Io) {
 async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal: (error: unknown) => never) {
   const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageError } = await import('../../storage/index.js')
-  const { TlsFileError } = await import('../../tls/index.js')
+  const { TlsFileError } = await import('../../net/tls/index.js')
   try {
     return await startServer(await toServerConfig(settings, telemetry, fatal))
   } catch (error) {

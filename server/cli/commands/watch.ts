@@ -1,7 +1,7 @@
 /** `leasehold watch`: prints the stream of changes, and resumes from the last cursor if the stream breaks. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HTTP_LIMITS } from '../../http/limits.js'
+import { HTTP_LIMITS } from '../../api/http/limits.js'
 import type { Body } from '../api/bodies.js'
 import type { HttpClient } from '../api/http-client.js'
 import { problemError } from '../api/problem.js'

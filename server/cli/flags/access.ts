@@ -1,5 +1,5 @@
 /** The authentication flags of `serve`, other than those for TLS. */
-import { type IssuerOptions, issuerProblems } from '../../access/issuer-options.js'
+import { type IssuerOptions, issuerProblems } from '../../api/access/issuer-options.js'
 import type { AuthOptions } from '../../member/auth-config.js'
 import { fileFlag } from './tls.js'
 

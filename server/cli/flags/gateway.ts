@@ -1,8 +1,8 @@
 /** The flags of `serve` for the gateway port. */
 import { checkOwner } from '@leasehold/protocol'
-import { TrustedProxies } from '../../gateway/trusted-proxies.js'
+import { TrustedProxies } from '../../api/gateway/trusted-proxies.js'
 import type { GatewayConfig } from '../../member/gateway-port.js'
-import { isLoopback, parseAddress } from '../../peers/index.js'
+import { isLoopback, parseAddress } from '../../net/peers/index.js'
 import { fileFlag, toPaths } from './tls.js'
 
 const DEFAULT_PRINCIPAL = 'gateway'

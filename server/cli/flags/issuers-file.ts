@@ -1,8 +1,8 @@
 /** Reads the file of `--jwt-issuers`: a YAML or JSON list of named JWT issuers. Import it lazily: it loads `yaml`. */
 import { dirname, resolve } from 'node:path'
-import { audienceClaimOf, type IssuerOptions, isFetched, issuerProblems } from '../../access/issuer-options.js'
-import { ACCESS_LIMITS } from '../../access/limits.js'
-import { TlsFileError } from '../../tls/index.js'
+import { audienceClaimOf, type IssuerOptions, isFetched, issuerProblems } from '../../api/access/issuer-options.js'
+import { ACCESS_LIMITS } from '../../api/access/limits.js'
+import { TlsFileError } from '../../net/tls/index.js'
 import { Problems, readYamlFile, type YamlNode } from '../io/yaml-file.js'
 
 const REQUIRED = ['name', 'issuer', 'audience', 'keys'] as const

@@ -1,7 +1,7 @@
 /** Flags of the commands that serve, create or recover a member's data directory. */
 
 import { STANDALONE } from '../../member/peering.js'
-import { formatAddress, isWildcard, parseAddress } from '../../peers/index.js'
+import { formatAddress, isWildcard, parseAddress } from '../../net/peers/index.js'
 import type { Flags } from '../framework/command.js'
 
 /** `--name` and `--data`, with the given help texts. */

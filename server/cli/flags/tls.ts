@@ -1,6 +1,6 @@
 /** The TLS flags of `serve`, for the client port and the peer port. */
 import type { PeerTls } from '../../member/certificates.js'
-import type { TlsPaths } from '../../tls/index.js'
+import type { TlsPaths } from '../../net/tls/index.js'
 
 export const fileFlag = (env: string, help: string) => ({ type: 'string', format: 'path', env, help }) as const
 

@@ -36,7 +36,7 @@ import {
 } from '@leasehold/protocol'
 import { ELECTION_TIMEOUT_MS } from '../../log/election-timeout.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
-import { parseAddress } from '../../peers/index.js'
+import { parseAddress } from '../../net/peers/index.js'
 import { parseEtcdEndpoints } from '../flags/etcd-endpoints.js'
 import { parseRule } from '../flags/role-rules.js'
 

@@ -2,7 +2,7 @@
 
 import { withoutSecrets } from '@leasehold/protocol'
 import { type Logger, pino } from 'pino'
-import { REDACTED } from '../../http/observability/telemetry.js'
+import { REDACTED } from '../../api/http/observability/telemetry.js'
 import { prettyLogLine } from './pretty-log.js'
 
 export interface LoggerOptions {

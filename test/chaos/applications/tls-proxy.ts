@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 
 export class TlsProxy {
   /** How long a new connection waits before its TLS handshake is answered. */

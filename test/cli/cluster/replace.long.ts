@@ -4,8 +4,8 @@
  */
 
 import { rmSync, writeFileSync } from 'node:fs'
-import { newKey } from '#server/access/index.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { newKey } from '#server/api/access/index.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { inProcess as leasehold } from '../../support/process.js'

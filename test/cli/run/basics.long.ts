@@ -2,7 +2,7 @@
 
 import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKey } from '#server/access/index.js'
+import { newKey } from '#server/api/access/index.js'
 import t from '#tap'
 import { inProcess, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
 import { waitFor } from '../../support/until.js'

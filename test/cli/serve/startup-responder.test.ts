@@ -5,7 +5,7 @@ import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { freePorts } from '#bench/system/ports.js'
 import { StartupResponder } from '#server/member/startup-responder.js'
-import { listenOptions } from '#server/peers/index.js'
+import { listenOptions } from '#server/net/peers/index.js'
 import t, { type Test } from '#tap'
 import { closeWithQueuedRequests } from '../../support/queued-requests.js'
 

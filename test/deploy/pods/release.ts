@@ -1,5 +1,5 @@
 /** Helm's part: installs, upgrades and rolls back the rendered chart, in the order of `--wait --wait-for-jobs`. */
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import { type KubeObject, objectOf, REQUIRED_VALUES, render } from '../render.js'
 import type { PodCluster } from './cluster.js'
 import { NAMESPACE } from './network.js'

@@ -2,7 +2,7 @@
 import { generateKeyPairSync } from 'node:crypto'
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { freePorts } from '#bench/system/ports.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { inProcess, startLeasehold, untilServing } from '../../support/process.js'

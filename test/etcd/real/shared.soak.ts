@@ -1,7 +1,7 @@
 /** Members share a real etcd with another program, and with another Leasehold cluster. */
 
 import './pinned-etcd.js'
-import { Keys } from '#server/etcd/keys.js'
+import { Keys } from '#server/log/external/keys.js'
 import t from '#tap'
 import { connect, DEFAULT_TIMEOUT, Deployment, etcdctl, put, startEtcd, WITH_ETCD } from './deployment.js'
 

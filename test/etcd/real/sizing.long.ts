@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
-import { Keys } from '#server/etcd/keys.js'
+import { Keys } from '#server/log/external/keys.js'
 import t from '#tap'
 import { HANG_MS } from '../../support/until.js'
 import { connect, Deployment, put, startEtcd, WITH_ETCD } from './deployment.js'

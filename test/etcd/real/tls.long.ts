@@ -1,8 +1,8 @@
 /** TLS between members and a real etcd: what is accepted, what the errors say, and recovery without a restart. */
 import { writeFileSync } from 'node:fs'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
-import type { GrpcEtcdOptions } from '#server/etcd-client/index.js'
-import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import type { GrpcEtcdOptions } from '#server/log/etcd/index.js'
+import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { loopbackMissing } from '../../support/loopback.js'

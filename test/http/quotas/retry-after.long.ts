@@ -5,7 +5,7 @@
 import type { Client, QuotaSpecInput } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { SeededRandom } from '@leasehold/client/testing'
-import { denialHeaders } from '#server/gateway/responses.js'
+import { denialHeaders } from '#server/api/gateway/responses.js'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { httpOf } from '../../support/member.js'

@@ -1,7 +1,7 @@
 /** The metrics of takes, plans and anchors, through each way to take. */
 import { setImmediate } from 'node:timers/promises'
 import { pino } from 'pino'
-import { ServerTelemetry } from '#server/http/observability/telemetry.js'
+import { ServerTelemetry } from '#server/api/http/observability/telemetry.js'
 import t from '#tap'
 import { AccessFixture, QUOTA } from '../../access/fixture.js'
 import { SECRET, startCluster } from '../../deploy/gateway-cluster.js'

@@ -1,6 +1,6 @@
 /** However many takes wait, a member's reports and metrics stay small, and reading them rarely scans the takes. */
 import { type ActivityQuery, QUOTA_LIMITS as L, QuotaActivity, type Waiting } from '@leasehold/server/quota'
-import { waitingMetrics } from '#server/http/observability/quota-metrics.js'
+import { waitingMetrics } from '#server/api/http/observability/quota-metrics.js'
 import t from '#tap'
 
 const NOW_MS = 200_000

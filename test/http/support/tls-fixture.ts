@@ -2,7 +2,7 @@
 import { type RequestOptions, request } from 'node:https'
 import { Credentials, type HandshakeLimits, TlsClientPort, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
-import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/net/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { type Served, serve } from '../../support/member.js'
 import { RecordingTelemetry, realClock } from '../../support/real.js'

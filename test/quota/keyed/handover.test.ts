@@ -1,9 +1,9 @@
 /** A planned handover passes on a key's usage since the last sync, over links that send consensus messages first. */
 import { OK, OP, QUOTA_DEFAULTS, type Reply, TAKE } from '@leasehold/protocol'
 import type { Channel, Clock, Transport } from '@leasehold/server/ports'
-import { FrameReader } from '#server/peers/frames.js'
-import { PEER_LIMITS } from '#server/peers/limits.js'
-import { LinkOutbox } from '#server/peers/link-outbox.js'
+import { FrameReader } from '#server/net/peers/frames.js'
+import { PEER_LIMITS } from '#server/net/peers/limits.js'
+import { LinkOutbox } from '#server/net/peers/link-outbox.js'
 import t from '#tap'
 import { Network } from '../../replica/support/network.js'
 import { withDecisions } from '../../support/decisions.js'

@@ -1,6 +1,6 @@
 /** Tests which batch a command joins. */
 import { type ClientCommand, checkQuotaSpec, clusterMs, encodeCommands, LIMITS, OP } from '@leasehold/protocol'
-import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { INTAKE_LIMITS } from '#server/api/intake/limits.js'
 import { REPLICA_LIMITS } from '#server/replica/limits.js'
 import { BatchQueue } from '#server/replica/propose/batch-queue.js'
 import t from '#tap'

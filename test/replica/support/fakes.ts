@@ -22,9 +22,9 @@ import {
   term,
   waiterId,
 } from '@leasehold/protocol'
-import { RaftLog } from '@leasehold/server/log'
 import type { ApplyResult, Entry } from '@leasehold/server/machine'
 import { silent, type Telemetry } from '@leasehold/server/ports'
+import { RaftLog } from '@leasehold/server/raft-log'
 import { createReplica, type Recipient, type Replica, type ReplicaOptions } from '@leasehold/server/replica'
 import type { IncomingSnapshot, OutgoingSnapshot, Store } from '@leasehold/server/storage'
 import type { StateMachine } from '#server/replica/state-machine.js'

@@ -106,6 +106,6 @@ async function buildVersion(t: Test, formats: Formats, changes: readonly Change[
     writeFileSync(file, text)
   }
   const load = (name: string) => import(pathToFileURL(join(directory, 'server', 'dist', name, 'index.js')).href)
-  const modules = await Promise.all(['machine', 'replica', 'storage', 'log'].map(load))
+  const modules = await Promise.all(['machine', 'replica', 'storage', 'log', 'log/raft'].map(load))
   return Object.assign({ formats }, ...modules)
 }

@@ -4,8 +4,8 @@
  */
 import { type Etcd, silent, type Telemetry } from '@leasehold/server/ports'
 import { openStore, StorageError } from '@leasehold/server/storage'
-import { ETCD_LIMITS, type EtcdLimits, EtcdSession, Keys } from '#server/etcd/index.js'
-import { electionLimits } from '#server/etcd/limits.js'
+import { ETCD_LIMITS, type EtcdLimits, EtcdSession, Keys } from '#server/log/external/index.js'
+import { electionLimits } from '#server/log/external/limits.js'
 import { isEmpty } from '#server/member/bootstrap.js'
 import { type EtcdMemberOptions, joinEtcdCluster, openEtcdLog } from '#server/member/etcd-lifecycle.js'
 import { EtcdKeysChecker } from '../checkers/etcd-keys.js'

@@ -1,7 +1,7 @@
 /** Built-in Raft in a simulation: members start from identical bootstrap entries, and a quorum of them must be up. */
 import { type PeerId, peerIdOf } from '@leasehold/protocol'
-import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry } from '@leasehold/server/machine'
+import { RaftLog } from '@leasehold/server/raft-log'
 import { bootstrapDirectory, openStore, type Store } from '@leasehold/server/storage'
 import { DurableState } from '../checkers/durable.js'
 import { ElectionSafetyChecker, hasQuorum } from '../checkers/election-safety.js'

@@ -1,7 +1,7 @@
 /** The network between shipped clients and the members' real sessions and admission control. */
 import { type Acceptor, TestMachine, type TestNetwork, TestTime } from '@leasehold/client/testing'
-import { HTTP_LIMITS } from '#server/http/limits.js'
-import { Pinger } from '#server/session/index.js'
+import { HTTP_LIMITS } from '#server/api/http/limits.js'
+import { Pinger } from '#server/api/session/index.js'
 import { withOverrides } from '../checkers/durable.js'
 import { ClientCuts } from './client-cuts.js'
 import type { ClientMachine } from './client-machine.js'

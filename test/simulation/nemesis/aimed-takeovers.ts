@@ -4,7 +4,7 @@
  * after the next leader's election.
  */
 import type { Transaction } from '@leasehold/server/ports'
-import type { Keys } from '#server/etcd/index.js'
+import type { Keys } from '#server/log/external/index.js'
 import type { Fate } from '../../etcd/model/index.js'
 import { LATE_MS_MAX, type SimulatedEtcd } from '../env/etcd.js'
 import type { Member } from '../env/member.js'

@@ -1,6 +1,6 @@
 /** The faults of the etcd engine: those of etcd, of requests and watches, and the loss or removal of members. */
 import type { Transaction } from '@leasehold/server/ports'
-import type { Keys } from '#server/etcd/index.js'
+import type { Keys } from '#server/log/external/index.js'
 import type { Fate } from '../../etcd/model/index.js'
 import { LATENCY_MS, LATENCY_MS_MAX, type SimulatedEtcd } from '../env/etcd.js'
 import type { Member } from '../env/member.js'

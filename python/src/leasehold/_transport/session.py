@@ -1,4 +1,4 @@
-"""The client's side of a JSON session, without I/O. `server/http/json-session/README.md` has the protocol.
+"""The client's side of a JSON session, without I/O. `server/api/http/json-session/README.md` has the protocol.
 
 It implements only the part of WebSocket (RFC 6455) that the protocol uses: unfragmented messages below 64 KiB.
 """

@@ -5,7 +5,7 @@
 
 import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf, parseDuration } from '@leasehold/protocol'
-import { hashKey, newKey } from '../../../access/keys.js'
+import { hashKey, newKey } from '../../../api/access/keys.js'
 import type { Body } from '../../api/bodies.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'

@@ -27,7 +27,7 @@ export const restore = command({
   async run({ settings, operands: [path = ''], io }) {
     if (path !== '-') await expectFile(path)
     const { restoreBackup, StorageError } = await import('../../../storage/index.js')
-    const { LevelDisk } = await import('../../../leveldb/disk.js')
+    const { LevelDisk } = await import('../../../storage/leveldb/disk.js')
     const options = await newClusterOptions(settings)
     try {
       const source = path === '-' ? process.stdin : createReadStream(path)

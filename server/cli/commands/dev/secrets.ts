@@ -5,8 +5,8 @@
 import { X509Certificate } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
-import { newKey } from '../../../access/keys.js'
-import { CertificateAuthority } from '../../../tls/certificate-authority.js'
+import { newKey } from '../../../api/access/keys.js'
+import { CertificateAuthority } from '../../../net/tls/certificate-authority.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import type { SecretFiles } from './plan.js'
 

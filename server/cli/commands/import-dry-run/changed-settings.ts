@@ -2,7 +2,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { parseDuration } from '@leasehold/protocol'
-import { isFetched } from '../../../access/issuer-options.js'
+import { isFetched } from '../../../api/access/issuer-options.js'
 import type { Flag, Flags, Setting } from '../../framework/command.js'
 import type { ServeInvocation } from './running-settings.js'
 

@@ -8,7 +8,7 @@ import { isIP } from 'node:net'
 import { connect, type DetailedPeerCertificate } from 'node:tls'
 import { chainsTo } from '@leasehold/protocol'
 import { advertisedUrl, type ServerConfig } from '../../../member/server.js'
-import { altNamesOf, certificateReader, readPem, type TlsPaths } from '../../../tls/index.js'
+import { altNamesOf, certificateReader, readPem, type TlsPaths } from '../../../net/tls/index.js'
 import type { Body } from '../../api/bodies.js'
 import { type ClientTls, tlsReader } from '../../api/tls.js'
 

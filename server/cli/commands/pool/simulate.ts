@@ -14,7 +14,7 @@ import {
   ProtocolError,
   WORKER,
 } from '@leasehold/protocol'
-import type { Forecaster, IsolatedForecast, StatelessForecast } from '../../../forecast/index.js'
+import type { Forecaster, IsolatedForecast, StatelessForecast } from '../../../pool/forecast/index.js'
 import type { Body } from '../../api/bodies.js'
 import { type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -94,7 +94,7 @@ export const simulate = command({
   async run({ settings, operands: [name = ''], io }) {
     const pool = name === '' ? await syntheticPool(settings) : await fetchPool(name, settings, io)
     const { json, sample, tenants: path } = settings
-    const { syntheticTenants } = await import('../../../forecast/index.js')
+    const { syntheticTenants } = await import('../../../pool/forecast/index.js')
     const tenants = path === undefined ? syntheticTenants(sample) : await readTenants(path)
     const lost = selectLostWorkers(pool.cards, settings)
     const forecaster = await createForecaster(pool, lost, settings)
@@ -112,7 +112,7 @@ async function syntheticPool(settings: SimulateSettings): Promise<Pool> {
   const { workers, zones = 1, overlap, 'shard-size': shardSize = POOL_DEFAULTS.shardSize } = settings
   if (workers === undefined)
     throw new UsageError(['NAME (a pool on the server) or --workers (a synthetic pool) is required'])
-  const { syntheticWorkers } = await import('../../../forecast/index.js')
+  const { syntheticWorkers } = await import('../../../pool/forecast/index.js')
   const isolated = overlap === undefined ? {} : { class: 'isolated', overlapMax: overlap }
   const problems = failedChecks({
     [`--shard-size (${shardSize}) cannot exceed --workers (${workers})`]: shardSize > workers,
@@ -156,7 +156,7 @@ async function createForecaster(
   settings: SimulateSettings,
 ): Promise<Forecaster> {
   const { add: added = 0, resize: shardSize = spec.shardSize } = settings
-  const { StatelessForecaster, IsolatedForecaster } = await import('../../../forecast/index.js')
+  const { StatelessForecaster, IsolatedForecaster } = await import('../../../pool/forecast/index.js')
   if (spec.class === 'stateless') return new StatelessForecaster(cards, spec, { lost, added, shardSize })
   if (added > 0 || shardSize !== spec.shardSize)
     throw new UsageError(['--add and --resize do not apply to the isolated class, whose shards never move'])

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDuration } from '@leasehold/protocol'
 import { parseCluster } from '../../../member/cluster-list.js'
-import { formatAddress } from '../../../peers/index.js'
+import { formatAddress } from '../../../net/peers/index.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'

@@ -1,0 +1,105 @@
+/**
+ * Installs a key for `admin` from a file, as soon as the cluster has a leader. An init file enables authentication in
+ * an automated setup, and must never bring back a key that has since been revoked. A rescue file adds a key after all
+ * others were lost.
+ */
+import { ADMIN, credentialIn, ERRORS, errorOfWire, isToken, keyIdOf, OK, OP } from '@leasehold/protocol'
+import { readPem, TlsFileError } from '../../net/tls/index.js'
+import type { Clock, Telemetry } from '../../ports/index.js'
+import type { Recipient, Replica } from '../../replica/index.js'
+import { hashKey } from './keys.js'
+import { ACCESS_LIMITS } from './limits.js'
+
+export interface KeyFile {
+  readonly kind: 'init' | 'rescue'
+  readonly path: string
+}
+
+export interface BootstrapKey extends KeyFile {
+  /** Null if the init file is missing or empty. */
+  readonly hash: string | null
+}
+
+/** Throws TlsFileError. If `mayBeEnabled`, an unreadable or empty init file is tolerated: it may be obsolete. */
+export async function readBootstrapKey(file: KeyFile, mayBeEnabled: boolean): Promise<BootstrapKey> {
+  let text = ''
+  try {
+    text = (await readPem(file.path)).text
+    const key = credentialIn(text, file.path)
+    if (isToken(key)) throw new Error(`${file.path}: contains a JWT`)
+    return { ...file, hash: hashKey(key) }
+  } catch (error) {
+    if (mayBeEnabled && file.kind === 'init' && text === '') return { ...file, hash: null }
+    throw new TlsFileError(
+      `${(error as Error).message}. The file must contain the key for ${ADMIN}; create one with "openssl rand -hex 32"`,
+    )
+  }
+}
+
+/** Retries until the cluster accepts or permanently rejects the key. Returns a function that stops the retries. */
+export function installBootstrapKey(
+  bootstrapKey: BootstrapKey,
+  replica: Replica,
+  clock: Clock,
+  telemetry: Telemetry,
+): () => void {
+  const { kind, hash, path: file } = bootstrapKey
+  if (hash === null) return awaitInitFile(bootstrapKey, replica, clock, telemetry)
+  let cancelRetry = (): void => {}
+  let stopped = false
+  let loggedUpgrade = false
+  const recipient: Recipient = {
+    flush() {},
+    reply(_id, _attempt, code, [reason]) {
+      if (code === OK) {
+        const event = kind === 'init' ? 'access switched on' : 'access rescued'
+        telemetry.log(kind === 'init' ? 'info' : 'warn', event, { file, id: keyIdOf(hash) })
+      } else if (!ERRORS[errorOfWire(code)].retryable) telemetry.log('warn', 'key file not used', { file, reason })
+      else if (!stopped) {
+        if (code === ERRORS.UPGRADE_PENDING.wire && replica.ready && !loggedUpgrade) {
+          loggedUpgrade = true
+          telemetry.log('info', 'enabling authentication waits until all members support it', { file })
+        }
+        cancelRetry = clock.after(ACCESS_LIMITS.bootstrapKeyRetryMs, submit)
+      }
+    },
+  }
+  const change = { kind, hash }
+  function submit(): void {
+    if (kind === 'init' && replica.state.access.enabled) return
+    const command = { op: OP.accessChange, principal: `member:${replica.status.memberId}`, change }
+    replica.submit(command, recipient, 0, 1, clock.monotonicMs() + ACCESS_LIMITS.bootstrapKeyTimeoutMs)
+  }
+  submit()
+  return () => {
+    stopped = true
+    cancelRetry()
+  }
+}
+
+/** If authentication turns out to be disabled, logs the missing init file once and polls for it until stopped. */
+function awaitInitFile(file: KeyFile, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
+  let stop = (): void => {}
+  let stopped = false
+  let logged = false
+  async function check(): Promise<void> {
+    try {
+      await replica.readBarrier()
+      if (replica.state.access.enabled) return
+      const bootstrapKey = await readBootstrapKey(file, false)
+      if (!stopped) stop = installBootstrapKey(bootstrapKey, replica, clock, telemetry)
+    } catch (error) {
+      if (stopped) return
+      if (error instanceof TlsFileError && !logged) {
+        logged = true
+        telemetry.log('error', 'access init file missing', { reason: error.message })
+      }
+      stop = clock.after(ACCESS_LIMITS.bootstrapKeyRetryMs, () => void check())
+    }
+  }
+  void check()
+  return () => {
+    stopped = true
+    stop()
+  }
+}

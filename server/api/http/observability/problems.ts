@@ -1,0 +1,114 @@
+/** Describes what is wrong with a member or the cluster in plain sentences. Thresholds match the shipped alert rules. */
+
+import type { GaugeName } from '../../../ports/index.js'
+import type { Body } from '../schemas/bodies.js'
+
+export type Problem = Body<'Activity'>['problems'][number]
+
+/** Returns 0 for a gauge that was never set. */
+export type Gauges = (name: GaugeName) => number
+/** Returns the reason that a gauge was set with, if any. */
+export type Reasons = (name: GaugeName) => string | undefined
+
+const HOUR_MS = 3_600_000
+const DAY_MS = 24 * HOUR_MS
+const CERTIFICATE_MS = { warning: 7 * DAY_MS, critical: DAY_MS }
+const STATE_SHARE = { warning: 0.8, critical: 0.95 }
+const USAGE_SHARE = { warning: 0.7, critical: 0.95 }
+const CLOCK_OFFSET_S_MAX = 5
+const BACKUP_AGE_MS_MAX = 26 * HOUR_MS
+const FROZEN_POOLS_NAMED_MAX = 5
+
+/** `unready` is the reason that the member is not ready, or null. */
+export function memberProblems(
+  member: string,
+  unready: string | null,
+  gauge: Gauges,
+  wallMs: number,
+  reason: Reasons = () => undefined,
+): Problem[] {
+  const problems: Problem[] = []
+  const add = (severity: Problem['severity'], code: string, detail: string): void =>
+    void problems.push({ severity, code, detail, member })
+  if (unready !== null) add('critical', 'NOT_READY', `${member} is not ready: ${unready}.`)
+  if (gauge('disk_low') > 0) add('critical', 'DISK_LOW', `The disk of ${member} is nearly full. Free some space.`)
+  const expiry = describeExpiry(gauge('certificate_end_seconds'), wallMs)
+  if (expiry !== null) {
+    const advice = `Replace ${reason('certificate_end_seconds') ?? 'its file'}; no restart is needed.`
+    add(expiry.severity, 'CERTIFICATE_EXPIRING', `A certificate of ${member} ${expiry.when}. ${advice}`)
+  }
+  const offsetS = Math.abs(gauge('clock_offset_seconds'))
+  if (offsetS > CLOCK_OFFSET_S_MAX)
+    add('warning', 'CLOCK_DIFFERS', `The clock of ${member} differs from the others by ${Math.round(offsetS)} s.`)
+  if (gauge('jwt_issuers_failing') > 0)
+    add('warning', 'JWT_KEYS_FAILING', `${member} cannot refresh the keys of a JWT issuer. Its log has the reason.`)
+  if (gauge('history_age_ignored') > 0)
+    add('warning', 'AUDIT_AGE_IGNORED', `${member} does not trim the history by age. Add a unit to its --audit-age.`)
+  return problems
+}
+
+/** Null unless a certificate that ends at this Unix time is about to expire. 0 stands for no certificate. */
+export function describeExpiry(
+  endSeconds: number,
+  wallMs: number,
+): { severity: Problem['severity']; when: string } | null {
+  const leftMs = endSeconds * 1_000 - wallMs
+  if (endSeconds === 0 || leftMs >= CERTIFICATE_MS.warning) return null
+  const when = leftMs > 0 ? `expires in ${roughDuration(leftMs)}` : 'has expired'
+  return { severity: leftMs < CERTIFICATE_MS.critical ? 'critical' : 'warning', when }
+}
+
+/** Critical problems first. Of those that several members report about the whole cluster, keeps the first per code. */
+export function mergeProblems(problems: readonly Problem[]): Problem[] {
+  const sorted = problems.toSorted((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'))
+  return sorted.filter(
+    (problem) => problem.member !== undefined || problem === sorted.find(({ code }) => code === problem.code),
+  )
+}
+
+/** `backupAgeMs` is null if no backup was ever recorded. */
+export function clusterProblems(gauge: Gauges, backupAgeMs: number | null): Problem[] {
+  const problems: Problem[] = []
+  const share = gauge('state_budget_bytes') > 0 ? gauge('state_bytes') / gauge('state_budget_bytes') : 0
+  if (share > STATE_SHARE.warning)
+    problems.push({
+      severity: share > STATE_SHARE.critical ? 'critical' : 'warning',
+      code: 'STATE_BUDGET',
+      detail: `The state uses ${Math.floor(100 * share)}% of its memory budget. At 100%, new leases are rejected.`,
+    })
+  const usage = gauge('usage_budget_bytes') > 0 ? gauge('usage_bytes') / gauge('usage_budget_bytes') : 0
+  if (usage > USAGE_SHARE.warning)
+    problems.push({
+      severity: usage > USAGE_SHARE.critical ? 'critical' : 'warning',
+      code: 'USAGE_BUDGET',
+      detail: `The usage of allowances takes ${Math.floor(100 * usage)}% of its memory budget. At 100%, new keys are rejected.`,
+    })
+  if (backupAgeMs !== null && backupAgeMs > BACKUP_AGE_MS_MAX)
+    problems.push({
+      severity: 'warning',
+      code: 'BACKUP_OLD',
+      detail: `The last backup is ${roughDuration(backupAgeMs)} old. Check the job that takes backups.`,
+    })
+  return problems
+}
+
+/** Behind a load balancer, members with different names would make one cluster look like several. */
+export function nameProblems(members: readonly { member: string; displayName?: string | null }[]): Problem[] {
+  const known = members.filter(({ displayName }) => displayName !== undefined)
+  if (known.every(({ displayName }) => displayName === known[0]!.displayName)) return []
+  const names = known.map(({ member, displayName }) => `${member} has ${displayName ? `"${displayName}"` : 'none'}`)
+  const detail = `The members disagree on the cluster's name: ${names.join(', ')}. Give them the same --display-name.`
+  return [{ severity: 'warning', code: 'DISPLAY_NAME_DIFFERS', detail }]
+}
+
+export function frozenPoolProblems(names: readonly string[]): Problem[] {
+  const effect = 'so many workers are down that replacement has stopped.'
+  const details = names.slice(0, FROZEN_POOLS_NAMED_MAX).map((name) => `Pool ${name} is frozen: ${effect}`)
+  if (names.length > details.length) details.push(`In all, ${names.length} pools are frozen.`)
+  return details.map((detail) => ({ severity: 'critical', code: 'POOL_FROZEN', detail }))
+}
+
+function roughDuration(ms: number): string {
+  if (ms >= 2 * DAY_MS) return `${Math.floor(ms / DAY_MS)} days`
+  return ms >= 2 * HOUR_MS ? `${Math.floor(ms / HOUR_MS)} hours` : 'less than 2 hours'
+}

@@ -1,0 +1,169 @@
+/** Pool routes: set, delete, get, list, and get the map. See also pool-workers.ts and pool-shards.ts. */
+
+import {
+  checkName,
+  OP,
+  OPERATIONS,
+  type PoolHealth,
+  type PoolMap,
+  type PoolView,
+  ProtocolError,
+} from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
+import { poolWarnings } from '../../../pool/forecast/index.js'
+import { listPools } from '../../intake/index.js'
+import type { App, Context } from '../context.js'
+import { execute } from '../dispatch/mutation.js'
+import { mapBody, policyBody, poolNotFoundDetail } from '../dispatch/pool-responses.js'
+import { readState } from '../dispatch/read.js'
+import { sendOk } from '../request/content-negotiation.js'
+import {
+  ConditionalHeaders,
+  etagOf,
+  isNotModified,
+  parsePrecondition,
+  RevalidationHeaders,
+  sendNotModified,
+  weakEtagOf,
+} from '../request/preconditions.js'
+import type { Body } from '../schemas/bodies.js'
+import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, PoolSummary } from '../schemas/pool.js'
+import { listRoute } from './list.js'
+
+/** Errors of pool writes that accept an Idempotency-Key. */
+export const POOL_WRITE_ERRORS = [
+  ...BODY_ERRORS,
+  'NO_QUORUM',
+  'OUTCOME_UNKNOWN',
+  'LIMIT_REACHED',
+  'UPGRADE_PENDING',
+  'STALE',
+  'IDEMPOTENCY_MISMATCH',
+] as const
+
+export function poolRoutes(app: App, context: Context): void {
+  writeRoutes(app, context)
+  readRoutes(app, context)
+}
+
+function writeRoutes(app: App, context: Context): void {
+  app.put(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolSet },
+      schema: {
+        operationId: 'setPool',
+        responseHeaders: ['ETag'],
+        summary: 'Create a pool or replace its settings',
+        description: 'Omitted fields take their defaults.',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: ConditionalHeaders,
+        body: PoolBody,
+        response: responses({ 200: PoolSetResponse }, ['POOL_CONFLICT', 'VERSION_CHANGED', ...POOL_WRITE_ERRORS]),
+      },
+    },
+    (request, reply) => {
+      const values = { ...request.params, spec: request.body, ...parsePrecondition(request) }
+      return execute(context, request, reply, OPERATIONS.poolSet, values)
+    },
+  )
+  app.delete(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolDelete },
+      schema: {
+        operationId: 'deletePool',
+        summary: 'Delete a pool, with its workers and shards',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: ConditionalHeaders,
+        response: responses({ 200: PoolDeleted }, ['POOL_NOT_FOUND', 'VERSION_CHANGED', ...POOL_WRITE_ERRORS]),
+      },
+    },
+    (request, reply) =>
+      execute(context, request, reply, OPERATIONS.poolDelete, { ...request.params, ...parsePrecondition(request) }),
+  )
+}
+
+function readRoutes(app: App, context: Context): void {
+  app.get(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolGet },
+      schema: {
+        operationId: 'getPool',
+        responseHeaders: ['ETag'],
+        summary: 'Get a pool with its worker counts and warnings',
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: Pool }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const { view, map, health } = await readPool(context, request, request.params.name)
+      reply.header('etag', etagOf(view.version))
+      return sendOk(request, reply, { ...viewBody(view), warnings: poolWarnings(view, map.workers, health) })
+    },
+  )
+  listRoute(app, context, { name: 'pools', op: OP.poolList, rowSchema: PoolSummary, list: listPools, toBody: viewBody })
+  app.get(
+    '/v1/pools/:name/map',
+    {
+      config: { op: OP.poolGet },
+      schema: {
+        operationId: 'getPoolMap',
+        responseHeaders: ['ETag'],
+        summary: "Get a pool's map: the workers and settings from which shards are computed",
+        params: NameParams,
+        querystring: NoQuery,
+        headers: RevalidationHeaders,
+        response: {
+          ...responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+          304: { description: 'Nothing but clusterMs has changed' },
+        },
+      },
+    },
+    async (request, reply) => {
+      const { map } = await readPool(context, request, request.params.name)
+      const body = mapBody(map, context.replica.status.clusterId)
+      // Cluster time advances with every log entry, so the ETag leaves it out.
+      const etag = weakEtagOf({ ...body, clusterMs: 0 })
+      reply.header('etag', etag)
+      return isNotModified(request, etag) ? sendNotModified(reply) : sendOk(request, reply, body)
+    },
+  )
+}
+
+/** Reads the view and the map from the same state. Throws ProtocolError POOL_NOT_FOUND, and what readState throws. */
+export function readPool(
+  context: Context,
+  request: FastifyRequest,
+  given: string,
+): Promise<{ view: PoolView; map: PoolMap; health: PoolHealth | null }> {
+  const name = checkName(given, 'name')
+  return readState(context, request, () => {
+    const { state } = context.replica
+    const view = state.pool(name)
+    const map = state.poolMap(name)
+    if (view === null || map === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
+    return { view, map, health: state.poolHealth(name) }
+  })
+}
+
+function viewBody(view: PoolView): Body<'PoolSummary'> {
+  const { name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants } = view
+  return {
+    name,
+    epoch,
+    version,
+    ...policyBody(spec),
+    workers: { up, down, waiting, forgotten },
+    frozen,
+    tenants: spec.class === 'isolated' ? tenants : null,
+    cordoned: view.cordoned,
+    sizedTenants: view.sizedTenants,
+    largestShardSize: view.largestShardSize,
+  }
+}

@@ -1,0 +1,52 @@
+/** Admission control, authorization and routing of the requests of sessions and HTTP. */
+export {
+  type ActivityQuery,
+  type ActivityReport,
+  type Admission,
+  type Denial,
+  NO_TAKES,
+  QUOTA_CACHE_SIZES,
+  QUOTA_LIMITS,
+  type QuotaCacheSizes,
+  SERIES_KINDS,
+  type SeriesKind,
+  sumRows,
+  sumWaiting,
+  type TakeCounts,
+  type TotalsReport,
+  type WaitingRow,
+  type WaitingTakes,
+  wireCodeOf,
+} from '../../quota/index.js'
+export { poolMapBytes } from '../../replica/index.js'
+export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
+export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
+export {
+  CLIENT_BYTES,
+  ClientMemory,
+  decodedBytes,
+  headerBytes,
+  MemoryAccount,
+  type MemoryUse,
+  type Sheddable,
+  USE,
+  useOf,
+} from './client-memory.js'
+export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
+export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './intake.js'
+export { listJobs } from './job-pages.js'
+export type { SearchQuery } from './lease-searches.js'
+export { INTAKE_LIMITS } from './limits.js'
+export { listLeases, listPools, listQuotas } from './name-pages.js'
+export { authorizeOp, WATCH_VERBS } from './permissions.js'
+export { notHeldDetail, readLease } from './reads.js'
+export {
+  REJECTION_CAUSES,
+  REJECTION_DETAILS,
+  type ReplySink,
+  RequestDispatcher,
+  type Submitted,
+} from './request-dispatcher.js'
+export { outcomeOf, reasonOf } from './request-log.js'
+export type { Header } from './request-table.js'
+export { TenantShards } from './tenant-shards.js'

@@ -1,0 +1,111 @@
+/**
+ * Acts on the failure detector's suspicion: knocks, and takes over by compare-and-swap. The outcome of a takeover is
+ * learned only from the next poll, so it makes no difference whether the transaction was answered, lost or late.
+ */
+import type { PeerId } from '@leasehold/protocol'
+import type { Comparison, Transaction, TransactionResult } from '../../ports/index.js'
+import { type EndValue, encodeValue, type LeaderValue, parseEnd, type Stored, withBytes } from './control.js'
+import type { Suspicion } from './failure-detector.js'
+import type { LocalCopy } from './local-copy.js'
+import type { ClusterControl } from './reader.js'
+import type { EtcdSession } from './session.js'
+
+export interface CandidateOptions {
+  readonly session: EtcdSession
+  readonly self: PeerId
+  readonly copy: LocalCopy
+  readonly nowMs: () => number
+  /** The current suspicion, or `none` if this member cannot lead. */
+  readonly suspicion: () => Suspicion
+  readonly poll: () => void
+  readonly fatal: (error: Error) => void
+}
+
+export class Candidate {
+  readonly #options: CandidateOptions
+  #control: ClusterControl | null = null
+  /** The value of the latest takeover. It is used for one leadership at most. */
+  #proposed: Stored<LeaderValue> | null = null
+  /** `answered`: the next poll will show the result. */
+  #state: 'idle' | 'writing' | 'answered' = 'idle'
+  /** An unanswered knock, with the end of the log when it was written. */
+  #knock: { readonly end: Stored<EndValue>; readonly atMs: number } | null = null
+  #nextKnockMs = 0
+
+  constructor(options: CandidateOptions) {
+    this.#options = options
+  }
+
+  /** Handles a poll. Returns whether it shows that this member's takeover has succeeded. */
+  onControl(control: ClusterControl): boolean {
+    const { session, nowMs } = this.#options
+    if (control.leader?.nonce !== this.#control?.leader?.nonce) {
+      this.#knock = null
+      // Leave time for the new leader's first heartbeat, which follows its own poll.
+      this.#nextKnockMs = nowMs() + session.extend(session.limits.leaderPollMs, this.#control === null ? 0 : 2)
+    }
+    this.#control = control
+    if (this.#state === 'answered') this.#state = 'idle'
+    const won = this.#proposed !== null && control.leader?.nonce === this.#proposed.nonce
+    if (won) this.#proposed = null
+    return won
+  }
+
+  /** Takes the next step, if one is due. */
+  advance(): void {
+    const { session, copy, nowMs } = this.#options
+    const control = this.#control
+    if (control === null || this.#state !== 'idle') return
+    const suspicion = this.#options.suspicion()
+    if (this.#knock !== null && (suspicion === 'none' || copy.position.index > this.#knock.end.index)) {
+      this.#knock = null
+      this.#nextKnockMs = nowMs() + session.limits.knockIntervalMs
+    }
+    if (suspicion === 'none') return
+    // The leader needs two round trips to answer. The knock's reply and the takeover's request take one of them.
+    const knockMs = session.extend(session.limits.knockMs, 1)
+    if (suspicion === 'takeOver') this.#takeOver(control, [])
+    else if (this.#knock === null && nowMs() >= this.#nextKnockMs) this.#knockOn(control)
+    else if (this.#knock !== null && nowMs() - this.#knock.atMs >= knockMs)
+      this.#takeOver(control, [{ key: session.keys.end, value: this.#knock.end.stored }])
+  }
+
+  #knockOn(control: ClusterControl): void {
+    const { session, nowMs } = this.#options
+    const { keys } = session
+    const put = { kind: 'put', key: keys.knock, value: encodeValue({ nonce: session.nonce() }) } as const
+    this.#write(control, { success: [put, { kind: 'get', key: keys.end }] }, (result) => {
+      const end = result.results[1]?.[0]
+      if (end !== undefined && control.leader?.nonce === this.#control?.leader?.nonce)
+        this.#knock = { end: parseEnd(end), atMs: nowMs() }
+    })
+  }
+
+  #takeOver(control: ClusterControl, compare: readonly Comparison[]): void {
+    const { session, self, copy } = this.#options
+    const term = Math.max(control.leader?.term ?? 0, control.end.term, copy.position.term) + 1
+    // A poll that began before the last attempt does not show its result. Repeating the same value is harmless.
+    if (this.#proposed?.term !== term) this.#proposed = withBytes({ peer: self, term, nonce: session.nonce() })
+    const put = { kind: 'put', key: session.keys.leader, value: this.#proposed.stored } as const
+    this.#write(control, { compare, success: [put] }, () => {})
+  }
+
+  /** Writes only if the cluster and its leader are still those of `control`. */
+  #write(control: ClusterControl, transaction: Transaction, done: (result: TransactionResult) => void): void {
+    const { session, suspicion, poll, fatal } = this.#options
+    const compare = [
+      { key: session.keys.cluster, value: control.cluster.stored },
+      { key: session.keys.leader, value: control.values.get(session.keys.leader) ?? null },
+      ...(transaction.compare ?? []),
+    ]
+    this.#state = 'writing'
+    session
+      .transact({ ...transaction, compare }, () => suspicion() !== 'none')
+      .then((result) => {
+        if (result !== null) done(result)
+        this.#state = 'answered'
+        poll()
+      })
+      .catch(fatal)
+  }
+}

@@ -1,0 +1,177 @@
+/** The values of the control keys, which are JSON so that operators can read them. Pure. */
+import { checkPeerId, type PeerId } from '@leasehold/protocol'
+import type { KeyValue } from '../../ports/index.js'
+import { MISSING_KEYS_HELP, REBUILD_HELP } from './advice.js'
+import type { Keys } from './keys.js'
+
+/** This member cannot use the cluster's keys, and retrying will not help. */
+export class EtcdClusterError extends Error {
+  override readonly name = 'EtcdClusterError'
+}
+
+/** The version of the key layout. */
+export const LAYOUT = 1
+
+/**
+ * One period of leadership. After a restore of etcd a term can occur twice, but the nonce cannot, so a leadership and
+ * an index identify a log and everything before it.
+ */
+export interface Leadership {
+  readonly term: number
+  readonly nonce: string
+}
+
+export interface LogPosition extends Leadership {
+  readonly index: number
+}
+
+export interface ClusterValue {
+  readonly layout: number
+  readonly clusterId: string
+  /** The etcd cluster in which this one was created, or to which it was moved. */
+  readonly etcdClusterId: string
+  /** How often it was moved. Absent if never. */
+  readonly moves?: number
+  /** Format 6: the last entry of the Raft server that it was imported from. */
+  readonly importIndex?: number
+  /** Format 6: identifies that import. Absent while the prefix is only reserved for it. */
+  readonly importId?: string
+}
+
+/** Whether a moved etcd has a member's last entry: `outcome` is `found` or `missing`. */
+export interface MoveAnswer {
+  readonly index: number
+  readonly outcome: string
+}
+
+export interface LeaderValue extends Leadership {
+  readonly peer: PeerId
+}
+
+export interface EndValue extends LogPosition {
+  /** Bytes ever appended, with overheads. They decide when a snapshot is due. */
+  readonly logBytes: number
+}
+
+export interface SnapshotValue extends EndValue {
+  readonly folder: string
+  readonly bytes: number
+}
+
+export interface MemberValue {
+  readonly peer: PeerId
+  readonly address: string
+  /** Identifies the process. */
+  readonly nonce: string
+  /** Format 5: the process has stopped cleanly, so its name and its place are free. */
+  readonly stopped?: true
+}
+
+/** A value with its bytes as stored, for comparisons. */
+export type Stored<T> = T & { readonly stored: Uint8Array }
+
+/** The control keys and the end of the log, at one revision. */
+export interface Control {
+  readonly cluster: Stored<ClusterValue> | null
+  /** Null before the first takeover, in a halted cluster, and if the value is malformed: a takeover repairs that. */
+  readonly leader: Stored<LeaderValue> | null
+  /** It replaces the leader's value, so that no append or takeover succeeds. */
+  readonly halted: Stored<{ readonly halted: string }> | null
+  /** Null while an import is incomplete. */
+  readonly end: Stored<EndValue> | null
+  readonly snapshot: Stored<SnapshotValue> | null
+  readonly members: ReadonlyMap<string, Stored<MemberValue>>
+  /** Every key's bytes. */
+  readonly values: ReadonlyMap<string, Uint8Array>
+}
+
+type Shape<T> = { readonly [K in keyof T]: T[K] extends number ? 'number' : 'string' }
+
+const LEADERSHIP = { term: 'number', nonce: 'string' } as const
+const END: Shape<EndValue> = { ...LEADERSHIP, index: 'number', logBytes: 'number' }
+const CLUSTER: Shape<ClusterValue> = { layout: 'number', clusterId: 'string', etcdClusterId: 'string' }
+const LEADER: Shape<LeaderValue> = { ...LEADERSHIP, peer: 'string' }
+const SNAPSHOT: Shape<SnapshotValue> = { ...END, folder: 'string', bytes: 'number' }
+const MEMBER: Shape<Omit<MemberValue, 'stopped'>> = { peer: 'string', address: 'string', nonce: 'string' }
+
+export const encodeValue = (value: object): Uint8Array => Buffer.from(JSON.stringify(value))
+
+export const withBytes = <T extends object>(value: T): Stored<T> => ({ ...value, stored: encodeValue(value) })
+
+export const sameBytes = (a: Uint8Array | undefined, b: Uint8Array | undefined): boolean =>
+  a === undefined || b === undefined ? a === b : Buffer.compare(a, b) === 0
+
+export const foreignKeyError = (key: string): EtcdClusterError =>
+  new EtcdClusterError(
+    `the etcd key ${key} is damaged, or was written by another program. For a new cluster, choose another --etcd-prefix. To save an existing one, ${REBUILD_HELP}`,
+  )
+
+/** Returns null if the value does not have the shape. */
+function parse<T>(stored: Uint8Array, shape: Shape<T>): Stored<T> | null {
+  try {
+    const value = JSON.parse(Buffer.from(stored).toString()) as Record<string, unknown>
+    const isValid = ([field, type]: [string, unknown]): boolean =>
+      type === 'string'
+        ? typeof value[field] === 'string'
+        : Number.isSafeInteger(value[field]) && Number(value[field]) >= 0
+    if ('peer' in shape) checkPeerId(value.peer)
+    return Object.entries(shape).every(isValid) ? ({ ...value, stored } as Stored<T>) : null
+  } catch {
+    return null
+  }
+}
+
+/** Throws EtcdClusterError if the value does not have the shape. */
+function parseKey<T>({ key, value }: KeyValue, shape: Shape<T>): Stored<T> {
+  const parsed = parse(value, shape)
+  if (parsed === null) throw foreignKeyError(key)
+  return parsed
+}
+
+export const parseCluster = (value: Uint8Array = new Uint8Array()): Stored<ClusterValue> | null => parse(value, CLUSTER)
+
+export const parseMoveAnswer = (value: Uint8Array): MoveAnswer | null =>
+  parse<MoveAnswer>(value, { index: 'number', outcome: 'string' })
+
+export const parseEnd = (found: KeyValue): Stored<EndValue> => parseKey(found, END)
+
+/** Throws EtcdClusterError if a value is from a later version, or is malformed and cannot simply be written again. */
+export function parseControl(keys: Keys, found: readonly KeyValue[]): Control {
+  const values = new Map(found.map(({ key, value }) => [key, value]))
+  const read = <T>(key: string, shape: Shape<T>): Stored<T> | null => {
+    const value = values.get(key)
+    return value === undefined ? null : parseKey({ key, value }, shape)
+  }
+  const cluster = read(keys.cluster, CLUSTER)
+  if (cluster !== null && cluster.layout > LAYOUT)
+    throw new EtcdClusterError(`the keys under ${keys.prefix} were written by a later version: start that version`)
+  const leaderBytes = values.get(keys.leader) ?? new Uint8Array()
+  const halted = parse<{ halted: string }>(leaderBytes, { halted: 'string' })
+  const members = new Map<string, Stored<MemberValue>>()
+  for (const { key, value } of found) {
+    const member = key.startsWith(keys.members.key) ? parse(value, MEMBER) : null
+    const name = key.slice(keys.members.key.length)
+    if (member?.peer.startsWith(`${name}@`)) members.set(name, member)
+  }
+  const leader = halted === null ? parse(leaderBytes, LEADER) : null
+  return { cluster, leader, halted, end: read(keys.end, END), snapshot: read(keys.snapshot, SNAPSHOT), members, values }
+}
+
+/** Whether the keys are a server's import that has not appended an entry yet. No other member may join that. */
+export const awaitsImporter = ({ cluster, end }: Control): boolean =>
+  cluster?.importIndex !== undefined && (end === null || end.index <= cluster.importIndex)
+
+/** Explains why a data directory cannot be used with the keys under a prefix. */
+export function otherClusterError(
+  prefix: string,
+  clusterId: string,
+  { cluster }: Control,
+  lastIndex: number,
+): EtcdClusterError {
+  const directory = `this data directory has the log of cluster ${clusterId} up to entry ${lastIndex}`
+  return new EtcdClusterError(
+    cluster === null || cluster.clusterId === clusterId
+      ? `${directory}, but etcd has no log under ${prefix}. ${MISSING_KEYS_HELP}`
+      : `${directory}, but etcd has cluster ${cluster.clusterId} under ${prefix}. Check --etcd and --etcd-prefix. To join that cluster, start with an empty data directory`,
+  )
+}

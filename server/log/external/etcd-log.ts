@@ -1,0 +1,520 @@
+/**
+ * Implements `ReplicatedLog` on etcd, which provides consensus and durability. This class holds the member's role, and
+ * connects the reader, the local copy, the failure detector and the leader to the listener and the peer links.
+ *
+ * Invariants: the listener receives only entries that etcd has committed, in order and once. A member assigns
+ * timestamps only after it has taken over and then applied the whole log. README.md has the protocol.
+ */
+import {
+  type LogIndex,
+  logIndex,
+  type PeerId,
+  ProtocolError,
+  peerIdOf,
+  STOPPED_MEMBER_FORMAT,
+  term,
+} from '@leasehold/protocol'
+import type { Transport } from '../../ports/index.js'
+import type { OutgoingSnapshot, Store } from '../../storage/index.js'
+import {
+  countCommands,
+  type Draft,
+  type Forward,
+  Links,
+  LOG_LIMITS,
+  type LogListener,
+  type LogStatus,
+  ReadBarriers,
+  type Registry,
+  type ReplicatedLog,
+  snapshotThrough,
+  TimeSlicer,
+  timeoutScaleOf,
+} from '../index.js'
+import { Candidate } from './candidate.js'
+import type { LeaderValue, Stored } from './control.js'
+import { Halt } from './halt.js'
+import { HistoryFetcher } from './history/fetcher.js'
+import { Leader } from './leader.js'
+import { LocalCopy } from './local-copy.js'
+import { PeerView } from './peer-view.js'
+import { type ClusterControl, LogReader } from './reader.js'
+import type { LogRecord } from './records.js'
+import { Registration } from './registration.js'
+import { removeMember } from './remove-member.js'
+import type { EtcdSession } from './session.js'
+import type { SpaceOptions } from './space-check.js'
+import { type SavedSpace, SpaceMonitor } from './space-monitor.js'
+
+export interface EtcdLogOptions extends SpaceOptions {
+  /** Closed with the log. */
+  readonly session: EtcdSession
+  readonly store: Store
+  readonly transport: Transport
+  readonly savedSpace: SavedSpace
+  /** The address at which other members reach this one. */
+  readonly address: string
+  /** Called on an unrecoverable error. The process must exit. */
+  readonly fatal: (error: Error) => void
+}
+
+/** `elected`: etcd names this member, but it has not applied the whole log yet. */
+type Role =
+  | { readonly name: 'follower' }
+  | { readonly name: 'elected'; readonly value: Stored<LeaderValue> }
+  | { readonly name: 'leader'; readonly value: Stored<LeaderValue>; readonly leader: Leader }
+
+/** The parts that need the listener. */
+interface Started {
+  readonly listener: LogListener
+  readonly copy: LocalCopy
+  readonly reader: LogReader
+  readonly candidate: Candidate
+  readonly halt: Halt
+}
+
+const START_POLL_MS = 10
+
+export class EtcdLog implements ReplicatedLog {
+  readonly membership: Registry = { kind: 'registry', remove: (member) => this.#remove(member) }
+  readonly #options: EtcdLogOptions
+  readonly #session: EtcdSession
+  readonly #self: PeerId
+  readonly #links: Links
+  readonly #peers: PeerView
+  readonly #history: HistoryFetcher
+  readonly #registration: Registration
+  readonly #space: SpaceMonitor
+  readonly #reads: ReadBarriers
+  readonly #timeSlicer: TimeSlicer
+  #started: Started | null = null
+  #state: 'new' | 'starting' | 'live' | 'closed' = 'new'
+  #role: Role = { name: 'follower' }
+  #control: ClusterControl | null = null
+  /** A clock for timeouts that leaves out pauses of this process. */
+  #activeMs = 0
+  #tickedMs: number
+  /** When etcd last confirmed this member's leadership. */
+  #confirmedMs = 0
+  #diskHung = false
+  #pumping = false
+  #pumpAgain = false
+  #readyDue = false
+  /** An append has been started, and the event loop has not sent it yet. */
+  #sending = false
+  #newestRead = 0
+
+  constructor(options: EtcdLogOptions) {
+    const { session, store, transport } = options
+    const { clock, telemetry } = session
+    const { memberId, directoryId } = store.recovered.identity
+    this.#options = options
+    this.#session = session
+    this.#self = peerIdOf(memberId, directoryId)
+    this.#tickedMs = clock.monotonicMs()
+    this.#links = new Links(
+      { transport, telemetry },
+      {
+        consensus: (from, bytes) => this.#onReport(from, bytes),
+        forwarded: (from, message) => this.#input(({ listener }) => listener.onForward(from, message)),
+        changed: (peer, change) =>
+          this.#input(({ listener }) => {
+            this.#peers.onLinkChange(peer, change)
+            if (change === 'down') this.#history.onLinkDown(peer)
+            listener.onLinkChange(peer, change)
+          }),
+        bulk: (from, bytes) => this.#history.onMessage(from, bytes),
+        bulkWritable: () => {},
+        outdated: this.#fail,
+      },
+    )
+    this.#peers = new PeerView(session, this.#self, this.#links, this.#nowMs)
+    const configuration = () => this.#started?.listener.configuration ?? null
+    const shared = { session, store, self: this.#self, links: this.#links, nowMs: this.#nowMs, fatal: this.#fail }
+    this.#history = new HistoryFetcher({ ...shared, configuration })
+    this.#registration = new Registration(session, this.#self, options.address)
+    this.#space = new SpaceMonitor(session, options, options.savedSpace)
+    this.#timeSlicer = new TimeSlicer(clock, () => this.#input(() => {}))
+    this.#reads = new ReadBarriers({
+      nowMs: () => clock.monotonicMs(),
+      from: 0,
+      latencyMs: () => this.latencyMs,
+      timeoutScale: this.timeoutScale,
+      readIndex: (read) => void this.#readIndex(read).catch(this.#fail),
+      applied: () => this.#started?.copy.appliedIndex ?? 0,
+    })
+  }
+
+  get status(): LogStatus {
+    const { store } = this.#options
+    const { keys, etcd } = this.#session
+    const { size, quotaBytes } = this.#space
+    const problem = this.#session.problem ?? this.#space.problem
+    const committed = this.#started?.copy.position.index ?? store.recovered.lastIndex
+    return {
+      ...this.#peers.status(this.leading),
+      role: this.leading ? 'leader' : 'follower',
+      commitIndex: logIndex(Math.max(committed, this.#started?.reader.knownIndex ?? 0)),
+      firstIndex: this.#started?.copy.firstIndex ?? store.recovered.firstIndex,
+      lastIndex: this.lastIndex,
+      refusal: this.#options.transport.rejection ?? null,
+      etcd: {
+        prefix: keys.prefix,
+        endpoint: etcd.endpoint,
+        problem,
+        fileBytes: size?.fileBytes ?? null,
+        usedBytes: size?.usedBytes ?? null,
+        quotaBytes: Math.min(quotaBytes, Number.MAX_SAFE_INTEGER),
+      },
+    }
+  }
+
+  get lastIndex(): LogIndex {
+    if (this.#role.name === 'leader') return this.#role.leader.lastIndex
+    if (this.#started === null) return this.#options.store.recovered.lastIndex
+    return logIndex(Math.max(this.#started.copy.position.index, this.#started.reader.knownIndex))
+  }
+
+  /** A leader steps down before its successor campaigns. */
+  readonly transferring = false
+  readonly transfers = 0
+
+  get leading(): boolean {
+    return this.#role.name === 'leader' && this.#state === 'live'
+  }
+
+  /** Unlike the decision to step down, this allows only for latency that answers have shown. */
+  get quorumFresh(): boolean {
+    return this.leading && this.#unconfirmedMs < this.#session.extend(this.#session.limits.etcdSilenceMs, 2)
+  }
+
+  get timeoutScale(): number {
+    return timeoutScaleOf(this.#session.limits.leaderSilenceMs)
+  }
+
+  get latencyMs(): number {
+    return this.#peers.latencyMs
+  }
+
+  get ready(): boolean {
+    return this.#role.name === 'leader' && this.#state === 'live' && !this.#role.leader.busy
+  }
+
+  get awaitsHistory(): boolean {
+    return this.#history.waiting
+  }
+
+  get spaceLow(): boolean {
+    return this.#space.level !== 'ok'
+  }
+
+  get usageSpaceLow(): boolean {
+    return this.#space.usageLow
+  }
+
+  /** Resolves once this member is registered and has caught up. Rejects with EtcdClusterError if its name is in use. */
+  async start(listener: LogListener): Promise<void> {
+    if (this.#state !== 'new') throw new Error('a log can be started only once')
+    this.#state = 'starting'
+    const started = this.#createParts(listener)
+    const { copy, reader } = started
+    this.#started = started
+    await copy.replay()
+    await this.#links.start()
+    if (this.#state !== 'starting') return
+    this.#state = 'live'
+    this.#input(() => this.#peers.setConfiguration(listener.configuration))
+    reader.poll()
+    await this.#until(() => this.#control !== null)
+    if (this.#state === 'live') await this.#registration.register(this.#control!)
+    reader.poll()
+    await this.#until(() => this.#registration.confirmed && reader.caughtUp)
+    const { index } = copy.position
+    await this.#until(() => copy.appliedIndex >= index)
+  }
+
+  tick(hung = false): void {
+    const nowMs = this.#session.clock.monotonicMs()
+    const elapsedMs = nowMs - this.#tickedMs
+    this.#activeMs += Math.min(elapsedMs, LOG_LIMITS.tickElapsedMsMax)
+    this.#tickedMs = nowMs
+    this.#diskHung = hung
+    this.#input(({ reader }) => {
+      const { telemetry } = this.#session
+      this.#peers.tick(elapsedMs)
+      this.#reads.tick()
+      this.#history.tick()
+      this.#space.tick(this.#activeMs, this.leading)
+      telemetry.gauge('etcd_up', Number(this.#session.problem === null), this.#session.problem ?? undefined)
+      telemetry.gauge('etcd_latency_seconds', this.#session.latency.measuredMs(nowMs) / 1_000)
+      const cause = this.#causeToStepDown()
+      if (cause !== null) telemetry.log('warn', 'stepping down', { reason: cause })
+      if (cause !== null) this.#stepDown(null)
+      if (this.#role.name === 'leader') this.#role.leader.tick()
+      reader.tick(this.#role.name !== 'follower' || this.#peers.leaderOverdue)
+    })
+  }
+
+  /** Timeouts measure time instead of counting ticks, so a skipped tick needs no replay. */
+  skipNextTick(): boolean {
+    return this.#state === 'live' && !this.#reads.waiting && this.#started?.reader.caughtUp === true
+  }
+
+  append(drafts: readonly Draft[]): LogIndex {
+    if (this.#role.name !== 'leader' || this.#state !== 'live') throw new Error('only a leader can append')
+    return this.#role.leader.append(drafts)
+  }
+
+  flush(): void {
+    if (this.#state !== 'closed') this.#started?.copy.flush()
+  }
+
+  send(to: PeerId, message: Forward): boolean {
+    return this.#links.forward(to, message)
+  }
+
+  dialError(peer: PeerId): string | undefined {
+    return this.#links.dialError(peer)
+  }
+
+  readBarrier(): Promise<void> {
+    if (this.#state !== 'live') return Promise.reject(new ProtocolError('NO_QUORUM', 'this member is not serving'))
+    return this.#reads.barrier().catch((error: unknown) => {
+      throw this.#session.problem === null ? error : new ProtocolError('NO_QUORUM', this.#session.problem)
+    })
+  }
+
+  async currentSnapshot(): Promise<OutgoingSnapshot> {
+    await this.readBarrier()
+    this.#history.checkBackup()
+    const { copy } = this.#started!
+    return snapshotThrough(copy.appliedIndex, this.#options.store, () => copy.checkpoint())
+  }
+
+  trim(through: LogIndex): void {
+    this.#started?.copy.trim(through)
+  }
+
+  transferLeadership(to: PeerId | null, eligible: (peer: PeerId) => boolean = () => true): boolean {
+    const successor = this.leading
+      ? this.#peers.reachable.find((peer) => (to ? peer === to : eligible(peer)))
+      : undefined
+    if (successor === undefined) return false
+    this.#links.barrier()
+    this.#input(() => this.#stepDown(successor))
+    return true
+  }
+
+  /** Frees this member's name, and waits for the flush in flight. Safe to call twice. */
+  async close(): Promise<void> {
+    const releases = this.#state === 'live' && this.#started!.listener.format >= STOPPED_MEMBER_FORMAT
+    this.#stop()
+    const closed = releases ? this.#session.closeAfter(this.#registration.release) : this.#session.close()
+    await this.#started?.copy.close()
+    await this.#links.close()
+    await closed
+  }
+
+  readonly #nowMs = (): number => this.#activeMs
+
+  #createParts(listener: LogListener): Started {
+    const { session, store } = this.#options
+    const shared = { session, store, nowMs: this.#nowMs, fatal: this.#fail }
+    const copy = new LocalCopy(store, session.clock, listener)
+    const halt = new Halt({ ...shared, copy })
+    const reader = new LogReader({
+      ...shared,
+      copy,
+      appending: () => this.#role.name === 'leader',
+      onControl: (control) => this.#input((started) => this.#onControl(control, started)),
+      onProgress: () => this.#input(() => this.#peers.setConfiguration(listener.configuration)),
+      onLostHistory: (cause, progress) =>
+        this.#input(() => {
+          halt.begin(cause, progress)
+          this.#stepDown(null)
+        }),
+    })
+    const suspicion = () => (this.#mayTakeOver ? this.#peers.suspicion : 'none')
+    const candidate = new Candidate({ ...shared, self: this.#self, copy, suspicion, poll: () => reader.poll() })
+    return { listener, copy, reader, candidate, halt }
+  }
+
+  async #until(holds: () => boolean): Promise<void> {
+    while (this.#state === 'live' && !holds()) await this.#session.sleep(START_POLL_MS)
+  }
+
+  /** Runs an input and processes its effects. An exception means a broken invariant, so it is fatal. */
+  #input(step: (started: Started) => void): void {
+    if (this.#state !== 'live') return
+    try {
+      step(this.#started!)
+      this.#pumpAgain = true
+      if (this.#pumping) return
+      this.#pumping = true
+      while (this.#pumpAgain && this.#state === 'live') {
+        this.#pumpAgain = false
+        this.#pump(this.#started!)
+      }
+      this.#pumping = false
+    } catch (error) {
+      this.#fail(error instanceof Error ? error : new Error(String(error)))
+    }
+  }
+
+  #pump(started: Started): void {
+    const { listener, copy, reader, candidate, halt } = started
+    if (!copy.allApplied && !this.#diskHung && !this.#sending) {
+      if (copy.applySlice()) {
+        this.#peers.setConfiguration(listener.configuration)
+        // Deletions are not watched, so this is how a removed member finds out.
+        reader.poll()
+      }
+      if (!copy.allApplied) this.#timeSlicer.yield()
+    }
+    if (this.#state !== 'live') return
+    this.#reads.onApplied()
+    this.#links.setFormat(listener.format)
+    halt.advance()
+    if (this.#role.name === 'elected' && reader.caughtUp && copy.allApplied) this.#lead(this.#role.value, started)
+    this.#notifyReady(listener)
+    this.#peers.report(this.#role.name !== 'follower', copy.position.index)
+    if (this.#role.name === 'leader') return
+    this.#peers.announce(listener)
+    candidate.advance()
+  }
+
+  #onReport(from: PeerId, bytes: Uint8Array): void {
+    const report = this.#peers.onReport(from, bytes)
+    this.#input(({ reader }) => {
+      reader.expect(report.index)
+      if (!report.leading || report.term <= this.#peers.term) return
+      // The peer has read its term from etcd. This member's own poll may take seconds.
+      this.#stepDown(null)
+      reader.poll()
+    })
+  }
+
+  #onControl(control: ClusterControl, { candidate }: Started): void {
+    const { leader } = control
+    this.#control = control
+    this.#registration.onControl(control)
+    if (this.#role.name !== 'follower' && leader?.nonce !== this.#role.value.nonce) this.#stepDown(null)
+    this.#peers.setLeader(leader)
+    if (candidate.onControl(control) && !this.#started!.halt.begun) this.#role = { name: 'elected', value: leader! }
+    this.#confirmedMs = this.#activeMs
+    if (this.#role.name === 'leader') this.#role.leader.onControl(control)
+  }
+
+  get #mayTakeOver(): boolean {
+    const { reader, halt } = this.#started!
+    const healthy = !this.#diskHung && this.#space.level !== 'full' && !halt.begun
+    return this.#role.name === 'follower' && this.#registration.confirmed && reader.caughtUp && healthy
+  }
+
+  /** For how long etcd has not confirmed this leadership, or not committed the append in flight. */
+  get #unconfirmedMs(): number {
+    const waitingMs = this.#role.name === 'leader' ? this.#role.leader.waitingMs : 0
+    return Math.max(waitingMs, this.#activeMs - this.#confirmedMs)
+  }
+
+  #causeToStepDown(): string | null {
+    if (this.#role.name === 'follower') return null
+    if (this.#diskHung) return 'the disk is not responding'
+    if (this.#space.level === 'full') return this.#space.problem
+    const { etcdSilenceMs, timeoutMs } = this.#session.limits
+    const unconfirmedMs = this.#unconfirmedMs
+    if (unconfirmedMs < Math.min(etcdSilenceMs + 2 * this.latencyMs, timeoutMs)) return null
+    return this.#session.problem ?? `etcd has not answered for ${Math.round(unconfirmedMs)} ms`
+  }
+
+  #lead(value: Stored<LeaderValue>, { listener, copy, reader }: Started): void {
+    const leader = new Leader({
+      ...this.#options,
+      leader: value,
+      copy,
+      control: this.#control!,
+      configuration: listener.configuration,
+      format: () => listener.format,
+      nowMs: this.#nowMs,
+      isReachable: (peer) => this.#peers.reachable.includes(peer),
+      onWritten: (bytes) => this.#space.onWritten(bytes),
+      committed: (record) => this.#input((started) => this.#onCommitted(record, started)),
+      rejected: () => this.#input(() => this.#stepDown(null)),
+      fatal: this.#fail,
+    })
+    this.#role = { name: 'leader', value, leader }
+    reader.stopWatching()
+    leader.start()
+    this.#peers.announceLeading()
+    listener.onLeading(term(value.term), copy.lastTimeMs)
+  }
+
+  #onCommitted(record: LogRecord, { listener, copy }: Started): void {
+    const outcome = copy.add(record)
+    if (outcome !== 'added') throw new Error(`a committed record does not follow entry ${copy.position.index}`)
+    this.#confirmedMs = this.#activeMs
+    // Start the next write before applying this one, unless this one is small and its replies can go out sooner.
+    this.#readyDue = true
+    if (countCommands(record.entries) <= LOG_LIMITS.smallWriteCommands) return
+    this.#notifyReady(listener)
+    if (this.ready) return
+    // gRPC writes to its socket only from the event loop. Without a yield, etcd would idle while this one is applied.
+    this.#sending = true
+    this.#session.clock.soon(() =>
+      this.#input(() => {
+        this.#sending = false
+      }),
+    )
+  }
+
+  #notifyReady(listener: LogListener): void {
+    if (!this.#readyDue) return
+    this.#readyDue = false
+    if (this.ready) listener.onReady()
+  }
+
+  /** The value in etcd stays until another member, or this one, takes over. */
+  #stepDown(successor: PeerId | null): void {
+    if (this.#role.name === 'follower') return
+    if (this.#role.name === 'leader') this.#role.leader.stop()
+    this.#role = { name: 'follower' }
+    const { listener, reader, copy } = this.#started!
+    this.#peers.resign(successor, copy.position.index)
+    this.#peers.announce(listener)
+    reader.poll()
+  }
+
+  /** A barrier retries with a new id, which ends the attempts for the old one. */
+  async #readIndex(read: number): Promise<void> {
+    const { reader, halt } = this.#started!
+    this.#newestRead = read
+    const index = await reader.readEnd(() => read === this.#newestRead && this.#reads.waiting)
+    if (index !== null && !halt.begun) this.#input(() => this.#reads.onReadStates([{ read, index: logIndex(index) }]))
+  }
+
+  #remove(member: string): Promise<void> {
+    const { listener, reader } = this.#started!
+    return removeMember(member, {
+      session: this.#session,
+      leader: () => (this.leading && this.#role.name === 'leader' ? this.#role.leader : null),
+      members: this.#control?.members ?? new Map(),
+      running: [this.#self, ...this.#peers.reachable],
+      isConfigured: (peer) => listener.configuration?.voters.includes(peer) === true,
+      poll: () => reader.poll(),
+    })
+  }
+
+  #stop(): void {
+    this.#state = 'closed'
+    if (this.#role.name === 'leader') this.#role.leader.stop()
+    this.#started?.reader.stopWatching()
+    this.#reads.close()
+  }
+
+  readonly #fail = (error: Error): void => {
+    if (this.#state === 'closed') return
+    this.#stop()
+    this.#session.close()
+    this.#options.fatal(error)
+  }
+}

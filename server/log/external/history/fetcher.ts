@@ -1,0 +1,274 @@
+/**
+ * Fills the gaps in this member's history from its peers. While there are gaps, it asks every peer what it has, and
+ * requests the newest missing events, one page at a time. Newest first means that each page is verified against the
+ * hash of an event that is already here. The store is the only record of progress, so a restart resumes the work.
+ *
+ * Invariant: after a start or a snapshot, `waiting` holds until each peer has answered or timed out, and no responsive
+ * one offers a missing event. Peers answer whether or not they are ready, so no two wait for each other. Later offers
+ * are fetched while serving: otherwise, one returning member would make all others unready at once.
+ */
+import { type Configuration, HISTORY_FETCH_FORMAT, type PeerId, ProtocolError } from '@leasehold/protocol'
+import {
+  countEvents,
+  intersectRanges,
+  joinRanges,
+  type Recovered,
+  type SeqRange,
+  StorageError,
+  type Store,
+  subtractRanges,
+} from '../../../storage/index.js'
+import type { Links } from '../../index.js'
+import { ProgressLog } from '../progress-log.js'
+import type { EtcdSession } from '../session.js'
+import { decodeHistoryMessage, encodeHistoryMessage, HISTORY_MESSAGE, type HistoryMessage } from './messages.js'
+import { HistoryProvider } from './provider.js'
+
+export const FETCH_LIMITS = {
+  /** How often a member with gaps asks its peers what they have. */
+  queryMs: 1_000,
+  /** How long readiness waits for a peer without a link, which may be about to connect. */
+  unlinkedMs: 5_000,
+  /** How long readiness waits for a linked peer to answer. */
+  silenceMs: 15_000,
+  /** Fetching pauses below this much free disk space, because a failed write ends the process. */
+  freeBytesMin: 67_108_864,
+  lowDiskRetryMs: 10_000,
+  /** The events that are given up, at most, when a peer cannot serve the end of a range. */
+  refusedEvents: 4_096,
+} as const
+
+export interface FetcherOptions {
+  readonly session: Pick<EtcdSession, 'telemetry' | 'closed'>
+  readonly store: Store
+  readonly self: PeerId
+  readonly links: Pick<Links, 'formatOf' | 'sendBulk'>
+  readonly configuration: () => Configuration | null
+  readonly nowMs: () => number
+  readonly fatal: (error: Error) => void
+}
+
+interface Source {
+  readonly peer: PeerId
+  /** Null until it has answered. */
+  offer: readonly SeqRange[] | null
+  /** What it has offered and then failed to deliver, since its link came up. */
+  refused: readonly SeqRange[]
+  /** When it last answered, or when this member began to wait for it. */
+  heardMs: number
+  queriedMs: number
+  /** It has let a request time out. Readiness ignores it until it delivers a page. */
+  stalled: boolean
+}
+
+interface InFlight {
+  readonly id: number
+  readonly source: Source
+  readonly range: SeqRange
+  readonly sentMs: number
+}
+
+export class HistoryFetcher {
+  readonly #options: FetcherOptions
+  readonly #provider: HistoryProvider
+  #sources: readonly Source[] = []
+  /** What `store.recovered` was when the peers were last surveyed. A snapshot replaces it. */
+  #recovered: Recovered | null = null
+  /** Since the last start or snapshot, every peer has answered or timed out. */
+  #surveyed = false
+  /** Since then, there has also been a moment with nothing to fetch. */
+  #caughtUp = false
+  #inFlight: InFlight | null = null
+  #lastId = 0
+  #importing = false
+  #pausedUntilMs = 0
+  /** Null unless a fetch is in progress. */
+  #progress: ProgressLog | null = null
+  /** The last missing event when the gaps were last logged. */
+  #warnedLast = 0
+
+  constructor(options: FetcherOptions) {
+    this.#options = options
+    this.#provider = new HistoryProvider(options.store, options.session.telemetry, this.#send)
+  }
+
+  /** See the invariant above. */
+  get waiting(): boolean {
+    const { history, recovered } = this.#options.store
+    if (history.gaps.length === 0) return false
+    return recovered !== this.#recovered || !this.#caughtUp
+  }
+
+  /** Throws NO_QUORUM if another member would make a more complete backup. */
+  checkBackup(): void {
+    if (this.#isOffered)
+      throw new ProtocolError('NO_QUORUM', 'this member is still copying history; try again, or use another member')
+    const { gaps } = this.#options.store.history
+    if (gaps.length > 0) this.#options.session.telemetry.log('warn', 'the backup lacks history', describe(gaps))
+  }
+
+  tick(): void {
+    const { store, nowMs } = this.#options
+    const { gaps } = store.history
+    if (gaps.length > 0) {
+      this.#survey(nowMs())
+      if (this.#inFlight !== null && nowMs() - this.#inFlight.sentMs >= FETCH_LIMITS.silenceMs) {
+        this.#inFlight.source.stalled = true
+        this.#inFlight = null
+      }
+      this.#request()
+    }
+    if (gaps.length > 0 && (!this.#surveyed || this.#isOffered)) return
+    this.#caughtUp = true
+    this.#logOutcome(gaps)
+  }
+
+  /** Throws ProtocolError if the message is malformed. */
+  onMessage(from: PeerId, bytes: Uint8Array): void {
+    const { session, nowMs, fatal } = this.#options
+    if (session.closed) return
+    const message = decodeHistoryMessage(bytes)
+    const source = this.#sources.find(({ peer }) => peer === from)
+    if (message.kind === HISTORY_MESSAGE.query) this.#provider.onQuery(from)
+    else if (message.kind === HISTORY_MESSAGE.request) this.#provider.onRequest(from, message).catch(fatal)
+    else if (source !== undefined) {
+      source.heardMs = nowMs()
+      if (message.kind === HISTORY_MESSAGE.offer) source.offer = message.ranges
+      else if (this.#inFlight?.id === message.id && this.#inFlight.source === source)
+        this.#onPage(this.#inFlight, message.bytes).catch(fatal)
+    }
+  }
+
+  onLinkDown(peer: PeerId): void {
+    if (this.#inFlight?.source.peer === peer) this.#inFlight = null
+    for (const source of this.#sources) if (source.peer === peer) source.refused = []
+  }
+
+  get #isOffered(): boolean {
+    return this.#sources.some(
+      (source) => !source.stalled && this.#isAwaited(source) && this.#wantedFrom(source).length > 0,
+    )
+  }
+
+  #isAwaited({ peer, heardMs }: Source): boolean {
+    const format = this.#options.links.formatOf(peer)
+    if (format !== null && format < HISTORY_FETCH_FORMAT) return false
+    return this.#options.nowMs() - heardMs < (format === null ? FETCH_LIMITS.unlinkedMs : FETCH_LIMITS.silenceMs)
+  }
+
+  #canAsk({ peer }: Source): boolean {
+    return (this.#options.links.formatOf(peer) ?? 0) >= HISTORY_FETCH_FORMAT
+  }
+
+  #wantedFrom({ offer, refused }: Source): readonly SeqRange[] {
+    return subtractRanges(intersectRanges(this.#options.store.history.gaps, offer ?? []), refused)
+  }
+
+  /** Follows the configuration, and asks the peers what they have. */
+  #survey(nowMs: number): void {
+    const { store, self, configuration } = this.#options
+    if (store.recovered !== this.#recovered) {
+      this.#recovered = store.recovered
+      this.#sources = []
+      this.#surveyed = false
+      this.#caughtUp = false
+    }
+    const voters = configuration()?.voters ?? []
+    // A configuration that omits this member predates it, and gives it no links.
+    if (!voters.includes(self)) return
+    const unasked = { offer: null, refused: [], heardMs: nowMs, queriedMs: Number.NEGATIVE_INFINITY, stalled: false }
+    this.#sources = voters
+      .filter((peer) => peer !== self)
+      .map((peer) => this.#sources.find((source) => source.peer === peer) ?? { peer, ...unasked })
+    for (const source of this.#sources) {
+      if (nowMs - source.queriedMs < FETCH_LIMITS.queryMs || !this.#canAsk(source)) continue
+      source.queriedMs = nowMs
+      this.#send(source.peer, { kind: HISTORY_MESSAGE.query })
+    }
+    this.#surveyed ||= this.#sources.every((source) => source.offer !== null || !this.#isAwaited(source))
+  }
+
+  #request(): void {
+    const { session, store, nowMs } = this.#options
+    if (this.#inFlight !== null || this.#importing || nowMs() < this.#pausedUntilMs || session.closed) return
+    const [best] = this.#sources
+      .filter((source) => this.#canAsk(source) && this.#isAwaited(source))
+      .flatMap((source) =>
+        this.#wantedFrom(source)
+          .slice(-1)
+          .map((range) => ({ source, range })),
+      )
+      .sort((a, b) => Number(a.source.stalled) - Number(b.source.stalled) || b.range.last - a.range.last)
+    if (best === undefined) return
+    if (this.#progress === null) {
+      const eventsLeft = countEvents(store.history.gaps)
+      session.telemetry.log('info', 'fetching history', { from: best.source.peer, eventsLeft })
+      this.#progress = new ProgressLog(session.telemetry, 'fetching history', nowMs)
+    }
+    this.#inFlight = { ...best, id: ++this.#lastId, sentMs: nowMs() }
+    this.#send(best.source.peer, { kind: HISTORY_MESSAGE.request, id: this.#lastId, range: best.range })
+  }
+
+  async #onPage({ source, range }: InFlight, bytes: Uint8Array | null): Promise<void> {
+    const { session, store } = this.#options
+    this.#inFlight = null
+    this.#importing = true
+    const problem = bytes === null ? 'that member cannot read it' : await this.#import(bytes, range)
+    this.#importing = false
+    if (problem === null) source.stalled = false
+    else {
+      const refused = { first: Math.max(range.first, range.last + 1 - FETCH_LIMITS.refusedEvents), last: range.last }
+      source.refused = joinRanges([...source.refused, refused].sort((a, b) => a.first - b.first))
+      session.telemetry.log('warn', 'cannot fetch history', { from: source.peer, ...refused, reason: problem })
+    }
+    this.#progress?.report({ eventsLeft: countEvents(store.history.gaps) })
+    this.#request()
+  }
+
+  /** Returns what is wrong with the page, if anything. */
+  async #import(bytes: Uint8Array, range: SeqRange): Promise<string | null> {
+    const { session, store, nowMs } = this.#options
+    const freeBytes = await store.freeBytes().catch(() => Number.POSITIVE_INFINITY)
+    if (freeBytes < FETCH_LIMITS.freeBytesMin) {
+      session.telemetry.log('error', 'no disk space for the history', { freeBytes, help: 'free some space' })
+      this.#pausedUntilMs = nowMs() + FETCH_LIMITS.lowDiskRetryMs
+      return null
+    }
+    try {
+      await store.importEvents(bytes, range)
+      return null
+    } catch (error) {
+      if (error instanceof StorageError && ['BAD_COPY', 'NEWER_VERSION', 'OLDER_VERSION'].includes(error.code))
+        return error.detail
+      throw error
+    }
+  }
+
+  #logOutcome(gaps: readonly SeqRange[]): void {
+    const { telemetry } = this.#options.session
+    const last = gaps.at(-1)?.last ?? 0
+    if (gaps.length === 0 && this.#progress !== null) telemetry.log('info', 'history is complete')
+    if (gaps.length > 0 && last !== this.#warnedLast) {
+      const older = this.#sources.filter(
+        ({ peer }) => (this.#options.links.formatOf(peer) ?? HISTORY_FETCH_FORMAT) < HISTORY_FETCH_FORMAT,
+      )
+      const help =
+        older.length > 0
+          ? `${older.map(({ peer }) => peer).join(', ')} cannot send history until upgraded; keep their disks`
+          : 'no reachable member has these events; start one whose disk does'
+      telemetry.log('warn', 'history is incomplete', { ...describe(gaps), help })
+    }
+    this.#warnedLast = last
+    this.#progress = null
+  }
+
+  readonly #send = (to: PeerId, message: HistoryMessage): void => {
+    if (!this.#options.session.closed) this.#options.links.sendBulk(to, encodeHistoryMessage(message))
+  }
+}
+
+const describe = (gaps: readonly SeqRange[]) => ({
+  missing: countEvents(gaps),
+  first: gaps[0]!.first,
+  last: gaps.at(-1)!.last,
+})

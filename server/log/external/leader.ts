@@ -1,0 +1,231 @@
+/**
+ * One leadership of this member, from the moment that it has read the whole log. It appends entries, answers knocks,
+ * keeps the configuration equal to the registered members, and writes snapshots.
+ */
+import {
+  type ClusterMs,
+  type Command,
+  type Configuration,
+  checkConfiguration,
+  FORMATS,
+  fencingToken,
+  INTERNAL_OP,
+  incarnation,
+  LIMITS,
+  type LogIndex,
+  logIndex,
+  memberOf,
+  type PeerId,
+  term,
+  wallMs,
+} from '@leasehold/protocol'
+import { nextTokenFloor, type Store } from '../../storage/index.js'
+import { type Draft, entriesFromDrafts } from '../index.js'
+import { Appender, type AppenderOptions } from './appender.js'
+import { type MemberValue, parseControl, type SnapshotValue, type Stored, sameBytes } from './control.js'
+import type { LocalCopy } from './local-copy.js'
+import type { ClusterControl } from './reader.js'
+import { uploadSnapshot } from './snapshots.js'
+
+export interface LeaderOptions extends Omit<AppenderOptions, 'etcdClusterId' | 'end'> {
+  readonly store: Store
+  readonly copy: LocalCopy
+  /** A poll that shows this leadership. */
+  readonly control: ClusterControl
+  /** The applied configuration. */
+  readonly configuration: Configuration | null
+  /** The active format. */
+  readonly format: () => number
+  readonly nowMs: () => number
+  readonly isReachable: (peer: PeerId) => boolean
+  readonly onWritten: (bytes: number) => void
+}
+
+/** A configuration of the registered members. If registrations have raced past the limit, newcomers are left out. */
+function configurationOf(members: readonly MemberValue[], self: PeerId, current: Configuration | null): Configuration {
+  const rank = ({ peer }: MemberValue): number => (peer === self ? 0 : current?.voters.includes(peer) ? 1 : 2)
+  const listed = members.toSorted((a, b) => rank(a) - rank(b)).slice(0, LIMITS.votersMax)
+  const addresses = Object.fromEntries(listed.map(({ peer, address }) => [peer, address]))
+  return checkConfiguration({ voters: Object.keys(addresses).sort(), outgoing: [], learners: [], addresses })
+}
+
+const describe = (configuration: Configuration | null): string =>
+  configuration?.voters.map((peer) => `${peer}=${configuration.addresses[peer]}`).join() ?? ''
+
+export class Leader {
+  readonly #options: LeaderOptions
+  readonly #appender: Appender
+  #control: ClusterControl
+  #lastTimeMs: ClusterMs
+  /** The last configuration in the log, committed or not. */
+  #configuration: Configuration | null
+  #snapshot: Stored<SnapshotValue> | null
+  #snapshotAttempts = 0
+  /** Infinite while a snapshot is being written. */
+  #nextSnapshotMs = 0
+  /** When each member was last reachable, or first seen by this leader. */
+  #seenMs = new Map<PeerId, number>()
+  #stopped = false
+  /** When the record in flight was started. */
+  #appendedMs = 0
+  lastIndex: LogIndex
+
+  constructor(options: LeaderOptions) {
+    const { control, copy } = options
+    this.#options = options
+    this.#control = control
+    this.#configuration = options.configuration
+    this.#snapshot = control.snapshot
+    this.lastIndex = logIndex(copy.position.index)
+    this.#lastTimeMs = copy.lastTimeMs
+    let { logBytes } = control.end
+    this.#appender = new Appender({
+      ...options,
+      etcdClusterId: control.cluster.etcdClusterId,
+      end: control.end,
+      committed: (record) => {
+        this.#appendedMs = options.nowMs()
+        options.onWritten(this.#appender.end.logBytes - logBytes)
+        logBytes = this.#appender.end.logBytes
+        options.committed(record)
+      },
+    })
+  }
+
+  get busy(): boolean {
+    return this.#appender.busy
+  }
+
+  /** For how long the record in flight has been waiting. */
+  get waitingMs(): number {
+    return this.busy ? this.#options.nowMs() - this.#appendedMs : 0
+  }
+
+  /**
+   * Appends the first entry of the leadership. It raises fencing tokens to a floor that grows with the wall clock. If
+   * etcd loses entries and no member is left that knew them, the tokens in them are then still not granted again.
+   */
+  start(): void {
+    const floor = nextTokenFloor(0, this.#options.session.clock.wallMs())
+    // A clock that is a century ahead must not use up the tokens.
+    const raise = { op: INTERNAL_OP.raiseTokens, floor: fencingToken(floor < LIMITS.tokenMax / 2 ? floor : 1) } as const
+    this.#appendCommands([raise, ...this.#reconfigure()])
+  }
+
+  append(drafts: readonly Draft[]): LogIndex {
+    const first = logIndex(this.lastIndex + 1)
+    const entries = entriesFromDrafts(drafts, term(this.#options.leader.term), first, this.#lastTimeMs)
+    this.lastIndex = logIndex(this.lastIndex + entries.length)
+    this.#lastTimeMs = entries.at(-1)?.timeMs ?? this.#lastTimeMs
+    if (!this.busy) this.#appendedMs = this.#options.nowMs()
+    this.#appender.append(entries)
+    return first
+  }
+
+  /** Handles a poll that still shows this leadership. */
+  onControl(control: ClusterControl): void {
+    const { knock } = this.#options.session.keys
+    const knocked = !sameBytes(control.values.get(knock), this.#control.values.get(knock))
+    this.#control = control
+    const commands = this.#reconfigure()
+    if (commands.length > 0) this.#appendCommands(commands)
+    else if (knocked) this.#appendCommands([{ op: INTERNAL_OP.noop }])
+    this.#unregisterAbsent()
+  }
+
+  tick(): void {
+    const { session, copy, leader, nowMs, fatal } = this.#options
+    const grownBytes = this.#appender.end.logBytes - (this.#snapshot?.logBytes ?? 0)
+    const due = grownBytes >= Math.max(session.limits.snapshotLogBytes, this.#snapshot?.bytes ?? 0)
+    if (!due || nowMs() < this.#nextSnapshotMs || copy.position.nonce !== leader.nonce) return
+    this.#nextSnapshotMs = Number.POSITIVE_INFINITY
+    this.#writeSnapshot().then((written) => {
+      this.#nextSnapshotMs = nowMs() + (written ? 0 : session.limits.snapshotRetryMs)
+    }, fatal)
+  }
+
+  /** Deletes a member's registration. Resolves with false if another process has it, or the leadership has ended. */
+  async unregister(member: Stored<MemberValue>): Promise<boolean> {
+    const { session, leader } = this.#options
+    const name = memberOf(member.peer)
+    const key = session.keys.member(name)
+    const success = [key, session.keys.challenge(name)].map((key) => ({ kind: 'delete', key }) as const)
+    const compare = [
+      { key: session.keys.leader, value: leader.stored },
+      { key, value: member.stored },
+    ]
+    const result = await session.transact({ compare, success, failure: [{ kind: 'get', key }] }, () => !this.#stopped)
+    const found = result?.results[0]
+    if (found === undefined) return false
+    if (found.length === 0) return true
+    // The process may have marked its registration as stopped since the last poll.
+    const current = parseControl(session.keys, found).members.get(name)
+    const hasJustStopped = current?.nonce === member.nonce && current.stopped === true && member.stopped !== true
+    return hasJustStopped && this.unregister(current)
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#appender.stop()
+  }
+
+  /** The entry does not advance cluster time, which only the listener's drafts do. */
+  #appendCommands(commands: readonly Command[]): void {
+    const { session, leader } = this.#options
+    const stamp = { timeMs: this.#lastTimeMs, wallMs: wallMs(session.clock.wallMs()) }
+    this.append([{ ...stamp, member: memberOf(leader.peer), incarnation: incarnation(0), batch: 0, commands }])
+  }
+
+  #reconfigure(): Command[] {
+    const { peer } = this.#options.leader
+    // During an upgrade, a stopped member may be the one that holds the format back, and it must be able to return.
+    const upgrading = this.#options.format() < FORMATS.max
+    const members = [...this.#control.members.values()].filter(({ stopped }) => upgrading || stopped !== true)
+    const configuration = configurationOf(members, peer, this.#configuration)
+    if (describe(configuration) === describe(this.#configuration)) return []
+    this.#configuration = configuration
+    return [{ op: INTERNAL_OP.configure, configuration }]
+  }
+
+  #unregisterAbsent(): void {
+    const { session, isReachable, leader, fatal } = this.#options
+    const nowMs = this.#options.nowMs()
+    const before = this.#seenMs
+    this.#seenMs = new Map()
+    for (const member of this.#control.members.values()) {
+      const { peer } = member
+      const seenMs = peer === leader.peer || isReachable(peer) ? nowMs : (before.get(peer) ?? nowMs)
+      if (nowMs - seenMs < session.limits.absenceMs) this.#seenMs.set(peer, seenMs)
+      else {
+        if (member.stopped !== true) session.telemetry.log('warn', 'removing an absent member', { peer })
+        this.unregister(member).catch(fatal)
+      }
+    }
+  }
+
+  async #writeSnapshot(): Promise<boolean> {
+    const { session, store, copy, leader, onWritten } = this.#options
+    await copy.checkpoint()
+    if (this.#stopped) return false
+    const { logBytes } = this.#appender.end
+    const snapshot = await store.snapshot(session.limits.snapshotEvents)
+    // The nonce is known only for this leadership's own entries.
+    if (snapshot.head.term !== leader.term) return snapshot.close().then(() => false)
+    const written = await uploadSnapshot(session, {
+      snapshot,
+      folder: session.keys.snapshotFolder(leader.term, ++this.#snapshotAttempts),
+      end: { nonce: leader.nonce, logBytes },
+      current: this.#snapshot,
+      leader: leader.stored,
+      wanted: () => !this.#stopped,
+    }).catch((error: unknown) => {
+      if (this.#stopped) return null
+      throw error
+    })
+    if (written === null) return false
+    this.#snapshot = written
+    onWritten(written.bytes)
+    session.telemetry.log('debug', 'snapshot written to etcd', { index: written.index, bytes: written.bytes })
+    return true
+  }
+}

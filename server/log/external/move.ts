@@ -1,0 +1,190 @@
+/**
+ * Resumes a cluster whose keys were copied to an etcd with another cluster id. `leasehold recover etcd` writes a
+ * challenge into the copy, each running member answers whether the copy has its last entry, and the command then makes
+ * the copy the original.
+ *
+ * Every member that the copy lists must confirm, and so must its last leader, registered or not. If the log went on
+ * after the copy was taken, one of them appended to it, while a lagging member alone would notice nothing. The operator
+ * may exempt a member that had stopped cleanly before the copy was taken, and has not run since.
+ */
+import { memberOf, type PeerId } from '@leasehold/protocol'
+import type { Comparison, Operation, TransactionResult } from '../../ports/index.js'
+import { RESUME_HELP } from './advice.js'
+import { type Control, EtcdClusterError, encodeValue, parseMoveAnswer, sameBytes } from './control.js'
+import { confirmation } from './guarded-etcd.js'
+import type { LocalCopy } from './local-copy.js'
+import { countParts, decodeRecord } from './records.js'
+import type { EtcdSession } from './session.js'
+import { type ClusterView, describeViews, hasCluster, isOriginal, movesOf, surveyEtcd } from './survey.js'
+
+const POLL_MS = 200
+
+export interface AnswerOptions {
+  readonly session: EtcdSession
+  readonly self: PeerId
+  readonly copy: LocalCopy
+  readonly newestIndex: () => number
+  /** A copy with a challenge. */
+  readonly view: ClusterView
+}
+
+/** A member's part. It applies nothing from the copy, which may yet be abandoned. If a request fails, call it again. */
+export async function answerMove({ session, self, copy, newestIndex, view }: AnswerOptions): Promise<void> {
+  const { keys, etcd } = session
+  const { values, end, snapshot } = view.control
+  const challenge = values.get(keys.move)!
+  if (values.has(keys.moveAnswer(self))) return
+  // Only the copy has the challenge, so no other endpoint executes these.
+  const send = async (...success: Operation[]): Promise<TransactionResult | undefined> => {
+    const results: TransactionResult[] = []
+    await etcd.survey({ compare: [{ key: keys.move, value: challenge }], success }, 1, (answer) => {
+      if ('result' in answer && answer.result.succeeded) results.push(answer.result)
+    })
+    return results[0]
+  }
+  const { index, term } = copy.position
+  const key = keys.record(index)
+  const result = await send(
+    { kind: 'get', key },
+    { kind: 'get', ...keys.allPartsOf(index) },
+    { kind: 'get', key: keys.log.key, end: key, limit: 1 },
+  )
+  if (result === undefined) return
+  const [[record] = [], parts = [], earlier = []] = result.results
+  const hasLastEntry = (): boolean => {
+    if (index === 0) return true
+    if (record !== undefined) {
+      const leading = parts.slice(0, countParts(record.value)).map(({ value }) => value)
+      const { nonce, entries } = decodeRecord(key, record.value, leading)
+      return copy.endsWith({ term: entries.at(-1)!.term, nonce })
+    }
+    // The entry can only have been trimmed.
+    if (snapshot === null || snapshot.index < index || earlier.length > 0) return false
+    return snapshot.term > term || copy.endsWith(snapshot)
+  }
+  const answer = { index: newestIndex(), outcome: end.index >= newestIndex() && hasLastEntry() ? 'found' : 'missing' }
+  await send({ kind: 'put', key: keys.moveAnswer(self), value: encodeValue(answer) })
+}
+
+export interface MoveReport {
+  readonly clusterId: string
+  readonly etcdClusterId: string
+  readonly lastIndex: number
+  /** The members that confirmed. Empty if the cluster already belonged in this etcd. */
+  readonly confirmedBy: readonly string[]
+}
+
+const lossError = (reason: string): EtcdClusterError =>
+  new EtcdClusterError(
+    `cannot resume without loss: ${reason}. Return to the old etcd if it still has the prefix, or ${RESUME_HELP}`,
+  )
+
+const mayOmit = ({ leader, members }: Pick<Control, 'leader' | 'members'>, name: string): boolean =>
+  members.get(name)?.stopped === true && members.get(name)?.peer !== leader?.peer
+
+/** The peers that have not confirmed yet. Throws EtcdClusterError if the move cannot succeed. */
+function awaitedPeers(
+  { keys }: EtcdSession,
+  { halted, leader, members, values, end }: Control,
+  without: readonly string[],
+): PeerId[] {
+  if (halted !== null) throw lossError(`the cluster is halted, because ${halted.halted}`)
+  if (leader === null) throw lossError('etcd does not name the last leader')
+  for (const [key, value] of values) {
+    const answer = key.startsWith(keys.moveAnswers.key) ? parseMoveAnswer(value) : undefined
+    if (answer === undefined || answer?.outcome === 'found') continue
+    const name = memberOf(key.slice(keys.moveAnswers.key.length) as PeerId)
+    throw lossError(`etcd lacks entry ${answer?.index} of member ${name}; its own log ends at entry ${end?.index}`)
+  }
+  const unfit = without.find((name) => !mayOmit({ leader, members }, name))
+  if (unfit !== undefined)
+    throw new EtcdClusterError(
+      `cannot resume --without ${unfit}: it must be a member that had stopped cleanly, and not the last leader`,
+    )
+  const listed = [...members].filter(([name]) => !without.includes(name))
+  const required = new Set([leader.peer, ...listed.map(([, { peer }]) => peer)])
+  return [...required].filter((peer) => !values.has(keys.moveAnswer(peer)))
+}
+
+async function findCopy(session: EtcdSession): Promise<ClusterView> {
+  const { views, damage } = await surveyEtcd(session, { wide: true })
+  const found = views.filter(hasCluster)
+  if (found[0] === undefined)
+    throw (
+      damage ?? new EtcdClusterError(`etcd has no cluster under ${session.keys.prefix}: check --etcd and --etcd-prefix`)
+    )
+  if (new Set(found.map(({ etcdClusterId }) => etcdClusterId)).size > 1)
+    throw new EtcdClusterError(
+      `--etcd reaches more than one etcd: ${describeViews(found)}. Stop the old etcd, and list only the new one`,
+    )
+  return found[0]
+}
+
+/**
+ * The command's part. Members have `waitMs` to confirm, except those named in `without`.
+ * Resolves with null if the session is closed first. Throws EtcdClusterError, and then leaves the keys as they were. It
+ * can be repeated.
+ */
+export async function resumeAfterMove(
+  session: EtcdSession,
+  waitMs: number,
+  without: readonly string[] = [],
+): Promise<MoveReport | null> {
+  const { keys, clock, etcd } = session
+  const deadlineMs = clock.monotonicMs() + waitMs
+  if ((await session.transact({ success: [{ kind: 'get', key: keys.end }] })) === null) return null
+  const view = await findCopy(session)
+  const { etcdClusterId } = view
+  const { stored, ...cluster } = view.control.cluster
+  const report = { clusterId: cluster.clusterId, etcdClusterId, lastIndex: view.control.end.index, confirmedBy: [] }
+  if (isOriginal(view) && view.control.halted === null) return report
+  awaitedPeers(session, view.control, without)
+  etcd.pin(etcdClusterId)
+  const challenge = encodeValue({ nonce: session.nonce() })
+  const unmoved: Comparison = { key: keys.cluster, value: stored }
+  const challenged: Comparison = { key: keys.move, value: challenge }
+  const noAnswers: Operation = { kind: 'delete', ...keys.moveAnswers }
+  const cleanUp: Operation[] = [noAnswers, { kind: 'delete', key: keys.move }]
+  await session.transact({
+    compare: [unmoved, { key: keys.move, value: view.control.values.get(keys.move) ?? null }],
+    success: [noAnswers, { kind: 'put', key: keys.move, value: challenge }],
+  })
+  const moved = encodeValue({ ...cluster, etcdClusterId, moves: movesOf(cluster) + 1 })
+  try {
+    for (let confirmedBy: string[] = []; ; await session.sleep(POLL_MS)) {
+      const control = (await session.readControl(confirmation(keys)))?.control
+      if (control === undefined) return null
+      if (control.cluster?.etcdClusterId === etcdClusterId) return { ...report, confirmedBy }
+      if (!sameBytes(control.values.get(keys.move), challenge))
+        throw new EtcdClusterError('another "leasehold recover etcd" has started meanwhile: wait for its result')
+      const awaited = awaitedPeers(session, control, without)
+      if (awaited.length > 0 && clock.monotonicMs() < deadlineMs) continue
+      if (awaited.length > 0) throw unconfirmedError(awaited, control)
+      const answered = [...control.values.keys()].filter((key) => key.startsWith(keys.moveAnswers.key))
+      confirmedBy = answered.map((key) => memberOf(key.slice(keys.moveAnswers.key.length) as PeerId))
+      const unchanged = [keys.leader, keys.end].map((key) => ({ key, value: control.values.get(key) ?? null }))
+      await session.transact({
+        compare: [unmoved, challenged, ...unchanged],
+        success: [{ kind: 'put', key: keys.cluster, value: moved }, ...cleanUp],
+      })
+    }
+  } catch (error) {
+    // This releases the members that have confirmed.
+    await session.transact({ compare: [challenged], success: cleanUp })
+    throw error
+  }
+}
+
+function unconfirmedError(peers: readonly PeerId[], control: Control): EtcdClusterError {
+  const names = peers.map(memberOf).sort()
+  const stopped = names.filter((name) => mayOmit(control, name))
+  const advice = [
+    'Stop the old etcd, start each member with its data directory and the new --etcd, and try again',
+    stopped.length > 0 &&
+      `For members that were stopped for good before the snapshot, add ${stopped.map((name) => `--without ${name}`).join(' ')}`,
+    stopped.length < names.length && `If a directory is lost, ${RESUME_HELP}`,
+  ]
+  return new EtcdClusterError(
+    `${names.join(', ')} did not confirm that etcd has every entry. ${advice.filter(Boolean).join('. ')}`,
+  )
+}

@@ -1,0 +1,183 @@
+/**
+ * What this member knows and reports about leadership over its peer links. It exchanges reports, feeds the failure
+ * detector, and tells the log's listener which leader to forward to: one that etcd names and that this member hears.
+ */
+import { type Configuration, memberOf, type PeerId, term } from '@leasehold/protocol'
+import type { Links, LogListener, LogStatus } from '../index.js'
+import type { LeaderValue } from './control.js'
+import { FailureDetector, type Suspicion } from './failure-detector.js'
+import type { Latency } from './latency.js'
+import type { EtcdLimits } from './limits.js'
+import { decodeReport, type EtcdView, encodeReport, type PeerReport } from './peer-report.js'
+import type { EtcdSession } from './session.js'
+
+const NO_PEERS: Configuration = { voters: [], outgoing: [], learners: [], addresses: {} }
+
+export class PeerView {
+  readonly #session: EtcdSession
+  readonly #self: PeerId
+  readonly #links: Links
+  readonly #nowMs: () => number
+  readonly #detector: FailureDetector
+  #configuration: Configuration | null = null
+  #others: readonly PeerId[] = []
+  #leader: LeaderValue | null = null
+  #successor: PeerId | null = null
+  /** The last report that was sent. Null if the next one is due at once. */
+  #sent: (PeerReport & { readonly atMs: number }) | null = null
+  #announced: { readonly term: number; readonly leader: PeerId | null } | null = null
+  #lastLeaderTerm: number | null = null
+  #leaderChanges = 0
+  /** This member's view of etcd and the leader's, as of the last tick. */
+  #etcd: EtcdView = { latencyMs: 0, answeredAgeMs: 0, overdue: false }
+  #leaderEtcd: EtcdView | null = null
+
+  constructor(session: EtcdSession, self: PeerId, links: Links, nowMs: () => number) {
+    this.#session = session
+    this.#self = self
+    this.#links = links
+    this.#nowMs = nowMs
+    this.#detector = new FailureDetector(self, session.limits)
+  }
+
+  /** The term that was last read from etcd. */
+  get term(): number {
+    return this.#leader?.term ?? 0
+  }
+
+  get suspicion(): Suspicion {
+    return this.#detector.suspicion(this.#nowMs())
+  }
+
+  /** The other members that have reported recently. The latest comes first, as it is the least likely to be hung. */
+  get reachable(): readonly PeerId[] {
+    const [detector, nowMs] = [this.#detector, this.#nowMs()]
+    return this.#others
+      .filter((peer) => detector.isReachable(peer, nowMs))
+      .sort((a, b) => detector.silentMs(a, nowMs) - detector.silentMs(b, nowMs))
+  }
+
+  /** The latency to expect of etcd, or 0 if it is not slow. Only the leader knows how long writes take. */
+  get latencyMs(): number {
+    const leaderMs = Math.min(this.#leaderEtcd?.latencyMs ?? 0, this.#session.limits.timeoutMs)
+    return Math.max(this.#etcd.latencyMs, leaderMs)
+  }
+
+  /** The leader is waiting for a read, and needs to know whether etcd answers the others. */
+  get leaderOverdue(): boolean {
+    return this.#leaderEtcd?.overdue === true
+  }
+
+  /** `elapsedMs`: the time since the last tick, including any pause of this process. */
+  tick(elapsedMs: number): void {
+    const { latency, limits, clock } = this.#session
+    if (elapsedMs >= limits.leaderSilenceMs) this.#detector.onResumed(this.#nowMs())
+    const reportOf = (peer: PeerId): PeerReport | null => this.#detector.reportOf(peer, this.#nowMs())
+    const peers = this.#others.length === 0 ? null : this.#others.flatMap((peer) => reportOf(peer) ?? [])
+    this.#etcd = viewOfEtcd(latency, peers, limits, clock.monotonicMs())
+    this.#leaderEtcd = peers?.find(({ leading, term }) => leading && term >= this.term) ?? null
+  }
+
+  status(leading: boolean): Pick<LogStatus, 'term' | 'leader' | 'peers' | 'leaderChanges'> {
+    const { reachable } = this
+    const leader = this.#announced?.leader ?? null
+    const peers = Object.entries(this.#configuration?.addresses ?? {}).map(([peer, address]) => {
+      const active = leading ? peer === this.#self || reachable.includes(peer) : null
+      return { peer, address, voter: true, match: null, active }
+    })
+    return { term: term(this.term), leader: leader && memberOf(leader), peers, leaderChanges: this.#leaderChanges }
+  }
+
+  /** Sets the applied configuration. One that omits this member predates it, and its members may be long gone. */
+  setConfiguration(configuration: Configuration | null): void {
+    if (configuration === this.#configuration) return
+    this.#configuration = configuration
+    const current = configuration?.voters.includes(this.#self) ? configuration : NO_PEERS
+    this.#others = current.voters.filter((peer) => peer !== this.#self)
+    this.#links.setPeers(this.#self, current)
+  }
+
+  setLeader(leader: LeaderValue | null): void {
+    if (leader?.nonce !== this.#leader?.nonce) this.#successor = null
+    this.#leader = leader
+    this.#detector.setLeader(leader)
+  }
+
+  /** Throws ProtocolError if the message is malformed. */
+  onReport(from: PeerId, bytes: Uint8Array): PeerReport {
+    const report = decodeReport(bytes)
+    this.#detector.onReport(from, report, this.#nowMs())
+    return report
+  }
+
+  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
+    if (change === 'up') this.#sent = null
+    if (change === 'down') this.#detector.onLinkDown(peer)
+  }
+
+  /** Sends this member's report, if it has changed or is due. */
+  report(leading: boolean, index: number): void {
+    const { heartbeatMs, statusMs } = this.#session.limits
+    const atMs = this.#nowMs()
+    const hearsLeader = leading || this.#detector.hearsLeader(atMs)
+    const sent = this.#sent
+    const unchanged = sent?.term === this.term && sent.leading === leading && sent.hearsLeader === hearsLeader
+    if (unchanged && atMs - sent.atMs < (leading || this.leaderOverdue ? heartbeatMs : statusMs)) return
+    this.#sent = { ...this.#etcd, term: this.term, leading, hearsLeader, successor: this.#successor, index, atMs }
+    this.#detector.onReport(this.#self, this.#sent, atMs)
+    this.#links.broadcast(this.#others, encodeReport(this.#sent))
+  }
+
+  /** Tells the peers that this member is no longer the leader. */
+  resign(successor: PeerId | null, index: number): void {
+    this.#successor = successor
+    this.report(false, index)
+  }
+
+  /** For a member that is not the leader: notifies the listener if the leader has changed. */
+  announce(listener: LogListener): void {
+    const leader = this.#detector.hearsLeader(this.#nowMs()) ? this.#leader!.peer : null
+    if (this.#announced?.term === this.term && this.#announced.leader === leader) return
+    this.#setAnnounced(leader)
+    if (leader !== null) this.#session.telemetry.log('info', 'following', { term: this.term, leader: memberOf(leader) })
+    listener.onFollowing(term(this.term), leader)
+  }
+
+  announceLeading(): void {
+    this.#setAnnounced(this.#self)
+    this.#session.telemetry.log('info', 'leading', { term: this.term })
+  }
+
+  #setAnnounced(leader: PeerId | null): void {
+    this.#announced = { term: this.term, leader }
+    if (leader === null || this.term === this.#lastLeaderTerm) return
+    if (this.#lastLeaderTerm !== null) this.#leaderChanges++
+    this.#lastLeaderTerm = this.term
+  }
+}
+
+/** Reported as the age of an answer if there has been none for longer. */
+const AGE_MS_MAX = 3_600_000
+
+/**
+ * Decides whether an unanswered request means that etcd is slow for every member, or that this member is cut off. In
+ * the first case, changing leaders would only add work, so timeouts grow as the request waits. In the second, they keep
+ * to the latency that was measured before. `peers` are the views of the reachable members, or null if this is the
+ * only member.
+ */
+function viewOfEtcd(latency: Latency, peers: readonly EtcdView[] | null, limits: EtcdLimits, nowMs: number): EtcdView {
+  const measuredMs = latency.measuredMs(nowMs)
+  // Only reads are compared, because followers do not write.
+  const readMs = latency.waitingMs(nowMs, 'reads')
+  const isLongFor = (latencyMs: number): boolean => readMs >= limits.etcdSilenceMs + 2 * latencyMs
+  const overtaken = (peer: EtcdView): boolean =>
+    isLongFor(peer.latencyMs) && peer.answeredAgeMs + limits.resendMs < readMs
+  // A member that has lost its peers too is most likely partitioned, and they are replacing it.
+  const cutOff = peers !== null && isLongFor(measuredMs) && (peers.length === 0 || peers.some(overtaken))
+  const latencyMs = cutOff ? measuredMs : Math.max(measuredMs, latency.waitingMs(nowMs))
+  return {
+    latencyMs: latencyMs < limits.slowMs ? 0 : Math.ceil(latencyMs),
+    answeredAgeMs: Math.ceil(Math.min(nowMs - latency.answeredSentMs, AGE_MS_MAX)),
+    overdue: readMs >= measuredMs + limits.slowMs,
+  }
+}

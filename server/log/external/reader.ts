@@ -1,0 +1,323 @@
+/**
+ * Keeps this member up to date with etcd. A poll is one linearizable read of the control keys, the end of the log and
+ * the next records, and it is the only source of decisions. The watch is a shortcut: it delivers records that continue
+ * the log, and anything else about it just causes a poll.
+ */
+import { peerIdOf } from '@leasehold/protocol'
+import type { KeyValue, Operation, ResponseHeader } from '../../ports/index.js'
+import { REBUILD_HELP } from './advice.js'
+import { ClusterSearch } from './cluster-search.js'
+import { type Control, type EndValue, EtcdClusterError, otherClusterError, parseEnd, type Stored } from './control.js'
+import { confirmation } from './guarded-etcd.js'
+import type { HaltCause, HaltOptions, HaltProgress } from './halt.js'
+import type { LocalCopy } from './local-copy.js'
+import { countParts, decodeRecord, type LogRecord } from './records.js'
+import type { EtcdSession } from './session.js'
+import { downloadSnapshot } from './snapshots.js'
+
+/** The control keys of this member's cluster. */
+export type ClusterControl = Control & {
+  readonly cluster: NonNullable<Control['cluster']>
+  readonly end: Stored<EndValue>
+}
+
+export interface ReaderOptions extends HaltOptions {
+  readonly nowMs: () => number
+  /** While this member appends, it needs no records and no watch. */
+  readonly appending: () => boolean
+  /** Receives the result of each poll, in order. */
+  readonly onControl: (control: ClusterControl) => void
+  /** Records or a snapshot arrived. */
+  readonly onProgress: () => void
+  /** etcd may have lost committed entries. */
+  readonly onLostHistory: (cause: HaltCause, progress: HaltProgress) => void
+}
+
+export class LogReader {
+  readonly #options: ReaderOptions
+  readonly #session: EtcdSession
+  readonly #copy: LocalCopy
+  readonly #search: ClusterSearch
+  #control: ClusterControl | null = null
+  /** The last poll contradicted this member's log. Only a write transaction can confirm that. */
+  #doubting = false
+  #polling = false
+  #pollAgain = false
+  /** The largest record in the last page. Before the first page, the largest possible. */
+  #recordBytes: number
+  /** When the last poll ended. */
+  #polledMs = 0
+  /** The latest of that, the watch's last delivery, and the moment when this member fell behind. */
+  #heardMs = 0
+  #watch: { readonly cancel: () => void; deliveredMs: number } | null = null
+  /** An entry with this index is committed, according to etcd or a peer. */
+  knownIndex = 0
+
+  constructor(options: ReaderOptions) {
+    this.#options = options
+    this.#session = options.session
+    this.#copy = options.copy
+    this.#recordBytes = options.session.limits.requestBytesMax
+    const { clusterId, memberId, directoryId } = options.store.recovered.identity
+    const self = peerIdOf(memberId, directoryId)
+    this.#search = new ClusterSearch({ ...options, clusterId, self, newestIndex: () => this.#newestIndex })
+  }
+
+  /** This member has every entry that it knows to exist. */
+  get caughtUp(): boolean {
+    return this.#control !== null && this.#copy.position.index >= this.knownIndex
+  }
+
+  expect(index: number): void {
+    if (index <= this.knownIndex) return
+    if (this.caughtUp) this.#heardMs = this.#options.nowMs()
+    this.knownIndex = index
+  }
+
+  /**
+   * Polls if the watch has been silent for too long. A leader has no watch, and only a poll shows it new members, name
+   * challenges and halts, so it polls `often`: at a fixed interval, however busy the log is.
+   */
+  tick(often: boolean): void {
+    const { leaderPollMs, watchLagMs, watchSilenceMs } = this.#session.limits
+    const nowMs = this.#options.nowMs()
+    const silent = nowMs - this.#heardMs >= (this.caughtUp ? watchSilenceMs : watchLagMs)
+    if (!this.#polling && (silent || (often && nowMs - this.#polledMs >= leaderPollMs))) this.poll()
+  }
+
+  /** Starts a poll, now or after the one in flight. */
+  poll(): void {
+    this.#pollAgain = true
+    if (!this.#polling) this.#pollWhileWanted().catch(this.#options.fatal)
+  }
+
+  /** The end of the log, for a read barrier. Null if etcd did not confirm it while it was `wanted`. */
+  async readEnd(wanted: () => boolean): Promise<number | null> {
+    const control = this.#control
+    if (control === null) return null
+    const { keys } = this.#session
+    const known = this.#newestIndex
+    const compare = [{ key: keys.cluster, value: control.cluster.stored }]
+    const result = await this.#session.transact({ compare, success: [{ kind: 'get', key: keys.end }] }, wanted)
+    if (result === null) return null
+    const found = this.#isOurEtcd(result) ? result.results[0]?.[0] : undefined
+    const index = found === undefined ? -1 : parseEnd(found).index
+    if (index >= known) {
+      this.expect(index)
+      return index
+    }
+    this.poll()
+    return null
+  }
+
+  stopWatching(): void {
+    this.#watch?.cancel()
+    this.#watch = null
+  }
+
+  get #newestIndex(): number {
+    return Math.max(this.knownIndex, this.#copy.position.index)
+  }
+
+  get #backlogFull(): boolean {
+    return this.#copy.backlogBytes >= this.#session.limits.backlogBytesMax
+  }
+
+  #isOurEtcd({ clusterId }: ResponseHeader): boolean {
+    return clusterId === this.#control?.cluster.etcdClusterId
+  }
+
+  async #pollWhileWanted(): Promise<void> {
+    this.#polling = true
+    while (this.#pollAgain && !this.#session.closed) {
+      this.#pollAgain = false
+      await this.#pollOnce()
+      this.#polledMs = this.#options.nowMs()
+      this.#heardMs = this.#polledMs
+    }
+    this.#polling = false
+  }
+
+  async #pollOnce(): Promise<void> {
+    const { keys, limits } = this.#session
+    const known = this.#newestIndex
+    const withLog = !this.#options.appending() && !this.#backlogFull
+    const page: Operation[] = withLog
+      ? [nextPage(this.#session, this.#copy.position.index, this.#control, this.#recordBytes)]
+      : []
+    const confirming = this.#doubting
+    this.#doubting = false
+    const result = await this.#session.readControl(...page, ...(confirming ? [confirmation(keys)] : []))
+    if (result === null) return
+    // The read began after `known` was committed, so an intact etcd cannot return less.
+    const isShort = (result.control.end?.index ?? -1) < known
+    if (isShort && !confirming) return this.#doubt()
+    if (isShort && (await this.#search.findEntry(known)))
+      return this.#session.sleep(limits.retryMsMax).then(() => this.poll())
+    const control = this.#checkCluster(result.control)
+    this.#control = control
+    const { end, halted } = control
+    if (isShort) {
+      const reason = `the log in etcd ends at entry ${end.index}, but ${known} was committed`
+      const progress = end.index < this.#copy.position.index ? 'hasLostEntries' : 'complete'
+      return this.#options.onLostHistory({ reason, isLoss: true }, progress)
+    }
+    if (end.index === this.#copy.position.index && !this.#copy.endsWith(end)) return this.#diverged(confirming)
+    this.knownIndex = Math.max(this.knownIndex, end.index)
+    const replaced = `etcd's cluster id has changed from ${control.cluster.etcdClusterId} to ${result.clusterId}`
+    const haltReason = halted?.halted ?? (this.#isOurEtcd(result) ? null : replaced)
+    if (haltReason === null) this.#options.onControl(control)
+    else
+      this.#options.onLostHistory(
+        { reason: haltReason, isLoss: halted !== null },
+        this.caughtUp ? 'complete' : 'reading',
+      )
+    if (!withLog || this.#options.appending()) return
+    const before = this.#copy.position.index
+    await this.#addPage(result.results[0]!, control, confirming)
+    const advanced = this.#copy.position.index > before
+    if (this.#copy.position.index < end.index) this.#pollAgain ||= advanced
+    else if (haltReason === null) this.#ensureWatch(result.revision, advanced)
+    if (advanced) this.#options.onProgress()
+  }
+
+  /** Throws unless the keys belong to this member's cluster. */
+  #checkCluster(control: Control): ClusterControl {
+    const { clusterId } = this.#options.store.recovered.identity
+    const { cluster, end } = control
+    if (cluster?.clusterId === clusterId && end !== null) return { ...control, cluster, end }
+    throw otherClusterError(this.#session.keys.prefix, clusterId, control, this.#copy.position.index)
+  }
+
+  #doubt(): void {
+    this.#doubting = true
+    this.#pollAgain = true
+  }
+
+  #diverged(confirmed: boolean): void {
+    const reason = "the log in etcd does not continue this member's log"
+    if (confirmed) this.#options.onLostHistory({ reason, isLoss: true }, 'hasLostEntries')
+    else this.#doubt()
+  }
+
+  async #addPage(page: readonly KeyValue[], control: ClusterControl, confirmed: boolean): Promise<void> {
+    if (page.length > 0) this.#recordBytes = Math.max(...page.map(({ value }) => value.length))
+    let added = false
+    for (const found of page) {
+      const record = await this.#withParts(found)
+      // Its parts were trimmed meanwhile. The next poll shows the snapshot that covers them.
+      if (record === null) return
+      const outcome = this.#copy.add(record)
+      if (outcome === 'diverges') return this.#diverged(confirmed)
+      if (outcome === 'gap') break
+      added = true
+    }
+    if (added || this.#copy.position.index >= control.end.index) return
+    const { snapshot } = control
+    const { index, term } = this.#copy.position
+    // Members that have the entry can go on, because the end of the log is intact.
+    if (snapshot === null || snapshot.index <= index)
+      throw new EtcdClusterError(`entry ${index + 1} is missing from the log in etcd: ${REBUILD_HELP}`)
+    if (snapshot.term < term) this.#diverged(confirmed)
+    else if (this.#copy.allApplied) await this.#loadSnapshot(snapshot)
+  }
+
+  async #withParts({ key, value }: KeyValue): Promise<LogRecord | null> {
+    const { keys } = this.#session
+    const parts: Uint8Array[] = []
+    while (parts.length < countParts(value)) {
+      const partKey = keys.numbered(keys.partsOf(Number(key.slice(keys.log.key.length))), parts.length)
+      const result = await this.#session.transact({
+        success: [partKey, key].map((one) => ({ kind: 'get', key: one })),
+      })
+      const [part, record] = result?.results.map((found) => found[0]) ?? []
+      if (record === undefined) return null
+      parts.push(part?.value ?? new Uint8Array())
+    }
+    return decodeRecord(key, value, parts)
+  }
+
+  async #loadSnapshot(snapshot: NonNullable<Control['snapshot']>): Promise<void> {
+    const { telemetry, keys } = this.#session
+    this.stopWatching()
+    telemetry.log('info', 'loading a snapshot from etcd', { index: snapshot.index, bytes: snapshot.bytes })
+    await this.#copy.keepHistory(telemetry)
+    if (this.#session.closed) return
+    const incoming = this.#options.store.receiveSnapshot()
+    if (await downloadSnapshot(this.#session, snapshot, incoming)) {
+      await this.#copy.install(incoming, snapshot)
+      telemetry.log('info', 'snapshot installed', { index: snapshot.index, from: 'etcd' })
+      return
+    }
+    await incoming.abort()
+    // Only the leader deletes chunks, and only after two newer snapshots.
+    if ((await this.#session.readControl())?.control.snapshot?.folder === snapshot.folder)
+      throw new EtcdClusterError(
+        `the snapshot under ${keys.chunksOf(snapshot.folder).key} in etcd is incomplete: ${REBUILD_HELP}`,
+      )
+  }
+
+  /** `missed`: the poll found records that the watch had not delivered. */
+  #ensureWatch(revision: number, missed: boolean): void {
+    const { etcd, keys, limits, closed } = this.#session
+    const nowMs = this.#options.nowMs()
+    const silenceMs = this.#session.extend(limits.watchSilenceMs, 3)
+    if (missed && this.#watch !== null && nowMs - this.#watch.deliveredMs >= silenceMs) this.stopWatching()
+    if (this.#watch !== null || closed) return
+    const cancel = etcd.watch(keys.watched, revision + 1, {
+      puts: (header, puts) => {
+        try {
+          this.#onPuts(header, puts)
+        } catch (error) {
+          this.#options.fatal(error as Error)
+        }
+      },
+      ended: () => {
+        this.#watch = null
+        // Poll soon, but not at once: a watch that always fails must not cause a busy loop.
+        this.#heardMs = Math.min(this.#heardMs, this.#options.nowMs() - limits.watchSilenceMs + limits.watchLagMs)
+      },
+    })
+    this.#watch = { cancel, deliveredMs: nowMs }
+  }
+
+  #onPuts(header: ResponseHeader, puts: readonly KeyValue[]): void {
+    const { keys } = this.#session
+    const before = this.#copy.position.index
+    let needsPoll = !this.#isOurEtcd(header)
+    for (const { key, value } of needsPoll ? [] : puts) {
+      if (key.startsWith(keys.control.key)) needsPoll = true
+      if (!key.startsWith(keys.log.key)) continue
+      const outcome = countParts(value) > 0 || this.#backlogFull ? 'gap' : this.#copy.add(decodeRecord(key, value))
+      if (outcome !== 'gap' && outcome !== 'diverges') continue
+      this.stopWatching()
+      needsPoll = true
+      break
+    }
+    if (needsPoll) this.poll()
+    if (this.#copy.position.index === before) return
+    this.#heardMs = this.#options.nowMs()
+    if (this.#watch !== null) this.#watch.deliveredMs = this.#heardMs
+    this.#options.onProgress()
+  }
+}
+
+/**
+ * Reads the next page of records after `index`. etcd limits a read only by count, and a record may have 1 MiB.
+ * `control` is the last poll, and `recordBytes` the largest record that it found.
+ */
+function nextPage(
+  { keys, limits }: Pick<EtcdSession, 'keys' | 'limits'>,
+  index: number,
+  control: Pick<Control, 'end' | 'snapshot'> | null,
+  recordBytes: number,
+): Operation {
+  const key = keys.record(index + 1)
+  const limit = Math.max(1, Math.min(limits.pageRecords, Math.floor(limits.pageBytes / recordBytes)))
+  const { end = null, snapshot = null } = control ?? {}
+  // The log from the snapshot to that poll's end has a known size. In small pages, a slow etcd would take minutes.
+  const isKnown = end !== null && index >= (snapshot?.index ?? 0) && end.index - index > limits.pageRecords
+  if (!isKnown || end.logBytes - (snapshot?.logBytes ?? 0) > limits.backlogBytesMax)
+    return { kind: 'get', key, end: keys.log.end, limit }
+  return { kind: 'get', key, end: keys.record(end.index + 1), limit: limits.knownPageFactor * limits.pageRecords }
+}

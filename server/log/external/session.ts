@@ -1,0 +1,228 @@
+/**
+ * Sends transactions until etcd answers, and tracks why it does not. An error or a timeout is never an outcome: the
+ * same transaction is sent again, so every transaction must be safe to execute late and more than once.
+ */
+import {
+  type Clock,
+  type Etcd,
+  EtcdError,
+  type Random,
+  type Telemetry,
+  type Transaction,
+  type TransactionResult,
+} from '../../ports/index.js'
+import { type Control, parseControl } from './control.js'
+import { GuardedEtcd } from './guarded-etcd.js'
+import { Keys } from './keys.js'
+import { type Attempt, Latency } from './latency.js'
+import { ETCD_LIMITS, type EtcdLimits, electionLimits } from './limits.js'
+
+export interface SessionOptions {
+  readonly etcd: Etcd
+  readonly prefix: string
+  readonly clock: Clock
+  readonly random: Random
+  readonly telemetry: Telemetry
+  readonly electionTimeoutMs?: number | undefined
+  readonly limits?: Partial<EtcdLimits>
+}
+
+const NONCE_BYTES = 8
+/** Reads succeed while writes are rejected, so an answer ends such a problem only if it has not recurred for this long. */
+const WRITE_PROBLEM_MS = 2_000
+const WARNING_INTERVAL_MS = 10_000
+/** The first resends go to other endpoints, so a single frozen node causes no warning. */
+const SILENCES_BEFORE_WARNING = 3
+
+export class EtcdSession {
+  readonly etcd: GuardedEtcd
+  readonly keys: Keys
+  readonly clock: Clock
+  readonly telemetry: Telemetry
+  readonly limits: EtcdLimits
+  readonly latency: Latency
+  readonly #random: Random
+  #failure: { readonly error: EtcdError; readonly atMs: number } | null = null
+  #warned: { readonly kind: EtcdError['kind']; readonly atMs: number } | null = null
+  /** When etcd last answered, or the endpoint was last switched. */
+  #progressMs = Number.NEGATIVE_INFINITY
+  #closed = false
+  /** How many attempts in a row etcd has denied. */
+  denials = 0
+
+  constructor({ etcd, prefix, clock, random, telemetry, electionTimeoutMs, limits }: SessionOptions) {
+    this.keys = new Keys(prefix)
+    this.etcd = new GuardedEtcd(etcd, this.keys)
+    this.clock = clock
+    this.telemetry = telemetry
+    this.limits = { ...ETCD_LIMITS, ...electionLimits(electionTimeoutMs), ...limits }
+    this.latency = new Latency(this.limits)
+    this.#random = random
+  }
+
+  /** Why requests fail at the moment, or null. */
+  get problem(): string | null {
+    return this.#failure?.error.message ?? null
+  }
+
+  /** Requests fail for another reason than a lack of space. */
+  get down(): boolean {
+    return this.#failure !== null && this.#failure.error.kind !== 'full'
+  }
+
+  /** The newest revision that a response has shown. */
+  get revision(): number {
+    return this.etcd.revision
+  }
+
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  /** Extends a timeout by this many round trips at etcd's measured latency, if etcd is slow. */
+  extend(timeoutMs: number, roundTrips: number): number {
+    const latencyMs = this.latency.measuredMs(this.clock.monotonicMs())
+    return latencyMs < this.limits.slowMs ? timeoutMs : timeoutMs + roundTrips * latencyMs
+  }
+
+  nonce(): string {
+    return Buffer.from(this.#random.bytes(NONCE_BYTES)).toString('hex')
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.clock.after(ms, resolve))
+  }
+
+  /**
+   * Resolves with the first answer to any attempt. Resolves with null if the transaction is no longer `wanted` when
+   * another attempt is due; it may then still be executed.
+   */
+  transact(transaction: Transaction, wanted: () => boolean = () => true): Promise<TransactionResult | null> {
+    const { limits, clock, latency } = this
+    return new Promise((resolve, reject) => {
+      const request = latency.begin(isReadOnly(transaction), clock.monotonicMs())
+      let [settled, attempts, silences] = [false, 0, 0]
+      let resendMs = limits.resendMs
+      let retryMs = limits.retryMsMin
+      let cancelTimer = (): void => {}
+      const settle = (result: TransactionResult | null): void => {
+        settled = true
+        cancelTimer()
+        latency.end(request)
+        resolve(result)
+      }
+      const intervalMs = (): number => this.extend(resendMs, 1.5)
+      const setTimer = (delayMs: number, task: () => void): void => {
+        for (const attempt of request.attempts) attempt.activeMsMax += delayMs
+        cancelTimer = clock.after(delayMs, task)
+      }
+      const onSilence = (number: number): void => {
+        if (settled || number !== attempts) return
+        const down = clock.monotonicMs() - request.startedMs >= limits.timeoutMs
+        // If other requests are answered, the endpoint works. Only one of several requests switches it. The latency
+        // may have been measured only after this attempt was sent.
+        const endpointSilent = clock.monotonicMs() - this.#progressMs >= intervalMs() / 2
+        if (down || (++silences >= SILENCES_BEFORE_WARNING && endpointSilent)) this.#reportSilence()
+        if (endpointSilent) this.#switchEndpoint()
+        if (down) resendMs = Math.min(2 * resendMs, limits.resendMsMax)
+        send()
+      }
+      const onError = (number: number, error: unknown): void => {
+        if (!(error instanceof EtcdError)) reject(error)
+        else if (!settled) this.report(error)
+        if (settled || number !== attempts) return
+        cancelTimer()
+        attempts++
+        setTimer(retryMs, send)
+        retryMs = Math.min(2 * retryMs, limits.retryMsMax)
+      }
+      const send = (): void => {
+        if (this.#closed || !wanted()) {
+          settle(null)
+          return
+        }
+        const number = ++attempts
+        const attempt: Attempt = { sentMs: clock.monotonicMs(), activeMsMax: 0 }
+        request.attempts.add(attempt)
+        // If this process stalled, the answer may be waiting in a socket.
+        setTimer(intervalMs(), () => clock.soon(() => onSilence(number)))
+        this.etcd.transact(transaction).then(
+          (result) => {
+            // An attempt that lost to another one may have been at a frozen node, which says nothing about the rest.
+            if (!settled) latency.onAnswer(attempt, clock.monotonicMs())
+            settle(this.#onAnswer(result))
+          },
+          (error: unknown) => {
+            request.attempts.delete(attempt)
+            onError(number, error)
+          },
+        )
+      }
+      send()
+    })
+  }
+
+  /** Reads the control keys and the end of the log, together with `more`. Throws EtcdClusterError. */
+  async readControl(...more: Transaction['success']): Promise<(TransactionResult & { control: Control }) | null> {
+    const { keys } = this
+    const result = await this.transact({
+      success: [...more, { kind: 'get', ...keys.control }, { kind: 'get', key: keys.end }],
+    })
+    return result && { ...result, control: parseControl(keys, result.results.slice(more.length).flat()) }
+  }
+
+  /** Records a failure, and logs it with a rate limit. */
+  report(error: EtcdError): void {
+    if (this.#closed) return
+    const atMs = this.clock.monotonicMs()
+    this.#failure = { error, atMs }
+    this.denials = error.kind === 'denied' ? this.denials + 1 : 0
+    if (this.#warned?.kind === error.kind && atMs - this.#warned.atMs < WARNING_INTERVAL_MS) return
+    this.#warned = { kind: error.kind, atMs }
+    this.telemetry.log('warn', 'etcd request failed', { reason: error.message })
+  }
+
+  /** Pending transactions resolve with null. */
+  close(): void {
+    this.#closed = true
+    this.etcd.close()
+  }
+
+  /** Like `close`, but first makes one attempt at a last transaction, for a bounded time. */
+  async closeAfter(last: Transaction): Promise<void> {
+    this.#closed = true
+    let cancelTimer = (): void => {}
+    await new Promise<unknown>((resolve) => {
+      cancelTimer = this.clock.after(this.limits.closeMsMax, () => resolve(null))
+      this.etcd.transact(last).then(resolve, resolve)
+    })
+    cancelTimer()
+    this.close()
+  }
+
+  #onAnswer(result: TransactionResult): TransactionResult | null {
+    if (this.#closed) return null
+    this.#progressMs = this.clock.monotonicMs()
+    this.denials = 0
+    const failure = this.#failure
+    if (failure === null) return result
+    if (failure.error.kind !== 'unavailable' && this.#progressMs - failure.atMs < WRITE_PROBLEM_MS) return result
+    this.#failure = null
+    if (this.#warned !== null) this.telemetry.log('info', 'etcd available again', { endpoint: this.etcd.endpoint })
+    this.#warned = null
+    return result
+  }
+
+  #reportSilence(): void {
+    if (this.#failure !== null) return
+    const { endpoint } = this.etcd
+    this.report(new EtcdError('unavailable', `etcd at ${endpoint} is not answering: it is slow, or has no quorum`))
+  }
+
+  #switchEndpoint(): void {
+    this.#progressMs = this.clock.monotonicMs()
+    this.etcd.switchEndpoint()
+  }
+}
+
+const isReadOnly = ({ success }: Transaction): boolean => success.every(({ kind }) => kind === 'get')

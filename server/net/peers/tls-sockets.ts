@@ -1,0 +1,76 @@
+/**
+ * Peer sockets with mutual TLS. Each side presents a certificate for its member name or the shared wildcard, and a side
+ * without one receives nothing but a rejection. Members with and without TLS cannot connect to each other, and both log
+ * why.
+ */
+import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
+import type { Clock } from '../../ports/index.js'
+import { type Credentials, memberMismatch, PeerCertificates, PendingHandshakes } from '../tls/index.js'
+import { encodeHandshake, HandshakeError, REFUSED } from './handshake.js'
+import { PEER_LIMITS } from './limits.js'
+import type { Sockets } from './sockets.js'
+
+const MIXED_TLS =
+  'members with and without TLS (--peer-tls-cert) do not mix: stop all, then start all with the same setting'
+const PLAINTEXT_ERRORS = new Set([
+  'ERR_SSL_WRONG_VERSION_NUMBER',
+  'ERR_SSL_PACKET_LENGTH_TOO_LONG',
+  'ERR_SSL_HTTP_REQUEST',
+])
+
+/** `wildcard` is the value of `--peer-tls-wildcard`. */
+export function tlsSockets(credentials: Credentials, clock: Clock, wildcard?: string): Sockets {
+  const { handshakeMsMax, pendingConnectionsMax } = PEER_LIMITS
+  const certificates = new PeerCertificates(credentials, clock, handshakeMsMax)
+  let secureContext = createSecureContext(credentials.context)
+  credentials.onChange(() => {
+    secureContext = createSecureContext(credentials.context)
+  })
+  return {
+    ready: 'secureConnect',
+    dial({ host, port }) {
+      // `verifyPeer` checks the certificate against the member name. The host name is irrelevant.
+      const options = { host, port, noDelay: true, secureContext, rejectUnauthorized: false }
+      const socket = connect({ ...options, checkServerIdentity: () => undefined })
+      socket.once('secureConnect', () => certificates.register(socket))
+      return socket
+    },
+    server(accept, failed) {
+      const tls = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: handshakeMsMax }
+      const server = createServer({ noDelay: true, ...tls, ...credentials.context }, (socket) => {
+        if (certificates.register(socket) !== null) accept(socket)
+      })
+      const handshakes = new PendingHandshakes(server, () => pendingConnectionsMax)
+      server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
+        const raw = handshakes.rawSocket(socket)
+        const plain = error.code !== undefined && PLAINTEXT_ERRORS.has(error.code)
+        // Port probes reset the connection; do not log them.
+        if (error.code !== 'ECONNRESET')
+          failed(raw?.remoteAddress ?? 'a closed connection', plain ? MIXED_TLS : error.message)
+        if (plain) raw?.end(encodeHandshake({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED_TLS }))
+        else raw?.destroy()
+      })
+      server.once(
+        'close',
+        credentials.onChange(() => server.setSecureContext(credentials.context)),
+      )
+      return server
+    },
+    verifyPeer(socket, member) {
+      const { error, names, subject } = certificates.get(socket)
+      if (error !== null) return error
+      const mismatch = memberMismatch(names, member, wildcard)
+      return mismatch && `the certificate of ${subject} ${mismatch}`
+    },
+    explain(error, ready) {
+      const reason = ready ? error.message : describeHandshakeError(error)
+      return reason === error.message ? error : new Error(reason, { cause: error })
+    },
+  }
+}
+
+function describeHandshakeError(error: NodeJS.ErrnoException): string {
+  if (error.code === 'EPROTO') return MIXED_TLS
+  const ended = error.code === 'ECONNRESET' || (error instanceof HandshakeError && error.message.startsWith('closed'))
+  return ended ? `TLS handshake failed (${error.message}); the peer may run without TLS. ${MIXED_TLS}` : error.message
+}

@@ -1,4 +1,0 @@
-/** Assembles the services that a member runs on top of its replica. */
-
-export { SEND_BUFFERS } from '../session/index.js'
-export { createServices, Services, type ServicesOptions, type ServicesSettings } from './services.js'
