@@ -23,24 +23,38 @@ const policy = (modules: string[], types: string[] = [], packages: string[] = []
 const ANY: ImportPolicy = { ...policy(['*'], [], ['*']), deepImports: true }
 const BELOW_MEMBER = [
   'ports',
-  'listener',
-  'tls',
+  'net/listener',
+  'net/tls',
   'machine',
   'storage',
-  'leveldb',
-  'peers',
+  'storage/leveldb',
+  'net/peers',
   'log',
-  'etcd',
-  'etcd-client',
+  'log/raft',
+  'log/external',
+  'log/etcd',
   'replica',
   'quota',
-  'intake',
-  'services',
-  'access',
-  'http',
-  'gateway',
+  'api/intake',
+  'member/services',
+  'api/access',
+  'api/http',
+  'api/gateway',
 ].map((name) => `server/${name}`)
 const CLIENT_PACKAGES = ['@leasehold/protocol', 'ws', '@msgpack/msgpack', 'lru-cache', 'node:*']
+
+/** The folders of `server/`, from the top down. A module imports only from its own folder, and from lower tiers. */
+const TIERS = [
+  ['bin'],
+  ['cli'],
+  ['member'],
+  ['api'],
+  ['quota', 'pool'],
+  ['replica'],
+  ['log'],
+  ['storage', 'net'],
+  ['machine', 'ports'],
+]
 
 export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   protocol: policy([], [], ['@msgpack/msgpack']),
@@ -57,6 +71,11 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'server/net/peers': policy(['server/ports', 'server/net/tls'], [], ['node:net', 'node:tls']),
   'server/storage/leveldb': policy(['server/storage', 'server/ports'], [], ['level', 'classic-level', 'node:*']),
   'server/log': policy(['server/log/raft/core', 'server/ports'], ['server/machine', 'server/storage']),
+  // Also uses the files of log/ that its index does not export.
+  'server/log/raft': {
+    ...policy(['server/log', 'server/log/raft/core', 'server/ports'], ['server/storage']),
+    deepImports: true,
+  },
   'server/log/external': policy(['server/log', 'server/storage', 'server/ports'], ['server/machine']),
   'server/log/etcd': policy(['server/ports'], [], ['@grpc/grpc-js', 'protobufjs', 'node:*']),
   'server/replica': policy(['server/machine', 'server/log', 'server/ports'], ['server/storage']),
@@ -119,6 +138,19 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   test: ANY,
 }
 
+/** The imports that `modules` allows although they lead upward or sideways. */
+export function importsAgainstTiers(modules: typeof MODULES): string[] {
+  const folderOf = (name: string) => name.split('/')[1]!
+  const tierOf = (name: string) => TIERS.findIndex((tier) => tier.includes(folderOf(name)))
+  const isAllowed = (from: string, to: string) =>
+    folderOf(from) === folderOf(to) || (tierOf(from) >= 0 && tierOf(from) < tierOf(to))
+  return Object.entries(modules).flatMap(([from, { modules, types }]) =>
+    [...modules, ...types]
+      .filter((to) => from.startsWith('server/') && to.startsWith('server/') && !isAllowed(from, to))
+      .map((to) => `${from} -> ${to}`),
+  )
+}
+
 export interface Import {
   readonly line: number
   readonly from: string
@@ -143,10 +175,8 @@ export function parseImports(text: string): Import[] {
 /** The module that contains `path`: its longest listed prefix, or else its first two segments. */
 export function moduleOf(path: string): string {
   const segments = path.split('/')
-  const two = segments.slice(0, 2).join('/')
-  if (two in MODULES) return two
-  const statement = segments[0]!
-  return statement in MODULES ? statement : two
+  const prefixes = segments.map((_, at) => segments.slice(0, at + 1).join('/'))
+  return prefixes.findLast((prefix) => prefix in MODULES) ?? segments.slice(0, 2).join('/')
 }
 
 const allows = (list: readonly string[], name: string) =>
@@ -199,12 +229,16 @@ export const importRule: LintRule = {
     { path: 'server/log/raft/core/x.ts', text: "const x = await import('node:crypto')" },
     { path: 'server/storage/x.ts', text: "import { Machine } from '../machine/index.js'" },
     { path: 'server/storage/x.ts', text: "import { open } from 'node:fs/promises'" },
-    { path: 'server/replica/x.ts', text: "import { sessions } from '../session/index.js'" },
-    { path: 'server/api/http/x.ts', text: "import { StoreImpl } from '../storage/store.js'" },
+    { path: 'server/replica/x.ts', text: "import { sessions } from '../api/session/index.js'" },
+    { path: 'server/api/http/x.ts', text: "import { StoreImpl } from '../../storage/store.js'" },
     { path: 'server/api/http/x.ts', text: "import { createIntake } from '../intake/intake.js'" },
     { path: 'server/api/http/x.ts', text: "import { connect } from 'node:net'" },
     { path: 'server/log/x.ts', text: "import { Replica } from '../replica/index.js'" },
     { path: 'server/member/x.ts', text: "import { commands } from '../cli/index.js'" },
+    { path: 'server/log/x.ts', text: "import { RaftLog } from './raft/index.js'" },
+    { path: 'server/storage/x.ts', text: "import { openDisk } from './leveldb/index.js'" },
+    { path: 'server/member/services/x.ts', text: "import { startServer } from '../index.js'" },
+    { path: 'server/api/x.ts', text: 'export const x = 1' },
     { path: 'server/unlisted/x.ts', text: 'export const x = 1' },
     { path: 'console/x.tsx', text: "import { Machine } from '@leasehold/server/machine'" },
     { path: 'client/x.ts', text: "import 'fastify'" },
@@ -218,6 +252,6 @@ export const importRule: LintRule = {
     { path: 'server/storage/x.ts', text: "import type { Entry } from '../machine/index.js'" },
     { path: 'server/machine/x.ts', text: "import { LIMITS } from '@leasehold/protocol'\nconst s = `from 'x'`" },
     { path: 'client/testing/x.ts', text: "import { Machine } from '@leasehold/server/machine'" },
-    { path: 'server/cli/x.ts', text: "import pino from 'pino'\nimport { a } from '../http/telemetry.js'" },
+    { path: 'server/cli/x.ts', text: "import pino from 'pino'\nimport { a } from '../api/http/telemetry.js'" },
   ],
 }

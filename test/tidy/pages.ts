@@ -105,7 +105,8 @@ function describeImports({ modules, types }: ImportPolicy): string {
 
 /** Finds server modules whose row in ARCHITECTURE.md is missing or disagrees with `MODULES`. */
 export function findModuleTableErrors(tree: Tree): string[] {
-  const page = tree.get('ARCHITECTURE.md')!
+  // The table of tiers precedes it.
+  const page = tree.get('ARCHITECTURE.md')!.split('## Modules').at(-1)!
   return Object.entries(MODULES).flatMap(([name, policy]) => {
     const exists = name.startsWith('server/') && [...tree.keys()].some((path) => path.startsWith(`${name}/`))
     if (!exists || name === 'server/bin') return []

@@ -3,7 +3,7 @@ import t from '#tap'
 import { GENERATED_PATH, renderGenerated } from '../protocol/generate.js'
 import { INVALID_SAMPLES, runBiome, VALID_SAMPLES } from './biome.js'
 import { headerRule, leftoverRule } from './comments.js'
-import { importRule } from './imports.js'
+import { importRule, importsAgainstTiers, MODULES } from './imports.js'
 import { ACYCLIC_FOLDERS, importCycles, layerRule } from './layers.js'
 import { localPathRule } from './local-paths.js'
 import { oldVersionRule } from './old-versions.js'
@@ -133,5 +133,14 @@ t.test('the module table in ARCHITECTURE.md matches the import rules', async (t)
   t.same(findModuleTableErrors(sample), [
     'server/machine imports "-", but its row lists "undefined"',
     'server/storage imports "ports; types of machine", but its row lists "ports"',
+  ])
+})
+
+t.test("the server's modules import only from lower tiers", async (t) => {
+  t.same(importsAgainstTiers(MODULES), [])
+  const policy = { modules: ['server/ports', 'server/pool/publish'], types: ['server/api/http'], packages: [] }
+  t.same(importsAgainstTiers({ 'server/quota': policy }), [
+    'server/quota -> server/pool/publish',
+    'server/quota -> server/api/http',
   ])
 })
