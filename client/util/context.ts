@@ -16,7 +16,7 @@ export const currentContext = (): Context => new AsyncResource('leasehold')
 export const ROOT_CONTEXT = currentContext()
 
 // This module may be loaded during a request, and Node has no API that leaves every store. It keeps them in these private
-// slots (test/repo/private-apis.test.ts). If it renames them, shared work runs in the context that loaded this module.
+// slots (test/system/repo/private-apis.test.ts). If it renames them, shared work runs in the context that loaded this module.
 for (const slot of Object.getOwnPropertySymbols(ROOT_CONTEXT))
   if (/^(kResourceStore|kAsyncLocalStorageContext|context_frame)$/.test(slot.description ?? ''))
     Reflect.set(ROOT_CONTEXT, slot, undefined)

@@ -10,7 +10,7 @@ export interface ExactDecoder {
 }
 
 /**
- * Private members of the library, so its version is pinned (test/repo/private-apis.test.ts). Its public `rawStrings`
+ * Private members of the library, so its version is pinned (test/system/repo/private-apis.test.ts). Its public `rawStrings`
  * option makes strings indistinguishable from bytes. It would need a search for the mark and a second pass, which take
  * 20x the CPU time for 64 KiB of bytes, and 12x the heap for an input of empty strings.
  */

@@ -1,4 +1,4 @@
-/** The test cluster beside fake timers. test/install/programs.soak.ts runs it with the real Jest, Vitest and Sinon. */
+/** The test cluster beside fake timers. test/packaging/programs.soak.ts runs it with the real Jest, Vitest and Sinon. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'

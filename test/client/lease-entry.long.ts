@@ -7,7 +7,7 @@ import t from '#tap'
 import { serve } from '../support/member.js'
 
 const root = join(import.meta.dirname, '../../..')
-const LIST_SOURCES = new URL('../install/list-sources.child.js', import.meta.url).href
+const LIST_SOURCES = new URL('../packaging/list-sources.child.js', import.meta.url).href
 
 /** Runs a program in a new process, and parses the JSON that it prints. */
 async function run(type: 'module' | 'commonjs', program: string): Promise<unknown> {

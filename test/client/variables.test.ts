@@ -3,7 +3,7 @@ import { type CreateClientOptions, createClient, createLeaseClient, systemEnviro
 import { clientFlags } from '#server/cli/flags/client.js'
 import { CertificateAuthority } from '#server/net/tls/certificate-authority.js'
 import t from '#tap'
-import { AccessFixture } from '../access/fixture.js'
+import { AccessFixture } from '../server/api/access/fixture.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { leasehold } from '../support/process.js'
 import { HANG_MS } from '../support/until.js'

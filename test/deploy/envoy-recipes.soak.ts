@@ -2,7 +2,7 @@
 import { hash, randomUUID } from 'node:crypto'
 import { parse } from 'yaml'
 import t, { type Test } from '#tap'
-import { send } from '../gateway/send.js'
+import { send } from '../server/api/gateway/send.js'
 import { waitFor } from '../support/until.js'
 import {
   bearer,

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Test } from 'tap'
 import { nginxTempPaths } from '#bench/system/nginx.js'
 import { freePorts } from '#bench/system/ports.js'
-import { send } from '../gateway/send.js'
+import { send } from '../server/api/gateway/send.js'
 import { scratch } from '../support/process.js'
 import { eventually, shippedFile } from './shipped-file.js'
 

@@ -1,4 +1,4 @@
-"""A Python application for chaos runs: the counterpart of test/chaos/applications/main.child.ts.
+"""A Python application for chaos runs: the counterpart of test/system/chaos/applications/main.child.ts.
 
 Each job is written once, as a coroutine. With asyncio it is a task. Otherwise it has a thread and the blocking client,
 and never suspends.

@@ -1,7 +1,7 @@
 /** What the contenders of contention.long.ts report, and the two checks of their joint history. */
 import type { ChainedEvent } from '@leasehold/protocol'
-import { checkModel } from '../chaos/checker.js'
-import { type HistoryOperation, writeLines } from '../linearizability/write-lines.js'
+import { checkModel } from '../system/chaos/checker.js'
+import { type HistoryOperation, writeLines } from '../system/linearizability/write-lines.js'
 
 export const TTL_MS = 1_000
 /** Every contender runs one loop for each of these leases. */

@@ -3,8 +3,8 @@ import { execFile, execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import t from '#tap'
-import { releasedFile, releasesSince } from '../released/releases.js'
 import { scratch } from '../support/process.js'
+import { releasedFile, releasesSince } from '../system/released/releases.js'
 import { pythonMissing } from './python.js'
 
 const ROOT = join(import.meta.dirname, '../../..')

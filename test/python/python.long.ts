@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MAIN } from '#bench/system/main-path.js'
 import t, { type Test } from '#tap'
+import { blocksOf } from '../docs/tour/blocks.js'
+import { modulesMissing } from '../docs/tour/programs.js'
 import { scratch } from '../support/process.js'
-import { blocksOf } from '../tour/blocks.js'
-import { modulesMissing } from '../tour/programs.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')

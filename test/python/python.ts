@@ -2,7 +2,7 @@
 import { type ChildProcessByStdio, spawn, spawnSync } from 'node:child_process'
 import type { Readable, Writable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import { killAtExit } from '../chaos/exit-hooks.js'
+import { killAtExit } from '../system/chaos/exit-hooks.js'
 
 export type Child = ChildProcessByStdio<Writable, Readable, null>
 

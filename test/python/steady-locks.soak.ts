@@ -7,9 +7,9 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from '#tap'
-import { BILLING_KEY, enableAccess } from '../released/format3-workload.js'
-import { ADMIN_KEY } from '../released/workload.js'
 import { scratch, serving } from '../support/process.js'
+import { BILLING_KEY, enableAccess } from '../system/released/format3-workload.js'
+import { ADMIN_KEY } from '../system/released/workload.js'
 import { pythonMissing, startPython } from './python.js'
 
 const MINUTES = Number(process.env.TEST_MINUTES ?? 1)

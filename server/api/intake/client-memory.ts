@@ -16,7 +16,7 @@ import { assertRules, CLASS, classOf, isChange, OP, type Op, ProtocolError } fro
 
 const MIB = 1_048_576
 
-/** Estimated heap size of each thing, on 64-bit V8. test/member/heap-budgets.soak.ts compares them with a real heap. */
+/** Estimated heap size of each thing, on 64-bit V8. test/server/member/heap-budgets.soak.ts compares them with a real heap. */
 export const CLIENT_BYTES = {
   connection: 3_328,
   /** Added to a connection with TLS, from the start of its handshake. */

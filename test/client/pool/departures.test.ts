@@ -15,7 +15,7 @@ import {
 } from '@leasehold/protocol'
 import { createPublisher } from '@leasehold/server/publish'
 import t, { type Test } from '#tap'
-import { cordon, leave, POOL, PoolFixture } from '../../machine/pools/fixture.js'
+import { cordon, leave, POOL, PoolFixture } from '../../server/machine/pools/fixture.js'
 import { EmptyState } from '../../support/empty-state.js'
 import { RecordingTelemetry } from '../../support/real.js'
 import { VirtualClock } from '../../support/virtual-clock.js'

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { ShardCache, ShardTable } from '@leasehold/client/internals'
 import { appendHistory, decodeMap, encodeMap, GRANTED, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
 import t from '#tap'
-import { cordon, join, PoolFixture, setPool, setSize } from '../../machine/pools/fixture.js'
+import { cordon, join, PoolFixture, setPool, setSize } from '../../server/machine/pools/fixture.js'
 import fc from '../../support/fast-check.js'
 
 const LOOKBACK_MS = 90_000

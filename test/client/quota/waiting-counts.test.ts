@@ -1,6 +1,6 @@
 /** A member's count of the takes that wait inside a client follows them as they start, are canceled and are served. */
 import t from '#tap'
-import { Fleet } from '../../quota/fleet.js'
+import { Fleet } from '../../server/quota/fleet.js'
 
 for (const [name, options, staleMs] of [
   ['a shared quota', {}, 1_200],

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from '#tap'
-import { blocksOf } from '../../tour/blocks.js'
+import { blocksOf } from '../../docs/tour/blocks.js'
 
 const ROOT = join(import.meta.dirname, '../../../..')
 

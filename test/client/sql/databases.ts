@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { SqlDialect, SqlFenceOptions, SqlValue } from '@leasehold/client/fence'
 import type { ResultSetHeader, RowDataPacket } from 'mysql2'
 import type { Test } from 'tap'
-import { killAtExit } from '../../chaos/exit-hooks.js'
 import { scratch } from '../../support/process.js'
+import { killAtExit } from '../../system/chaos/exit-hooks.js'
 
 export interface Connection {
   /** Runs a statement, and returns the driver's count of affected rows. */

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { partitionOf } from '@leasehold/client'
 import t, { type Test } from '#tap'
-import { modulesMissing } from '../../tour/programs.js'
+import { modulesMissing } from '../../docs/tour/programs.js'
 import { serverMissing } from './databases.js'
 import { Outbox, type Worker } from './outbox.js'
 

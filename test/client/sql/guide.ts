@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { promisify } from 'node:util'
 import type { Test } from '#tap'
+import { blocksOf } from '../../docs/tour/blocks.js'
+import { type Language, modulesMissing, sourceOf, startProgram } from '../../docs/tour/programs.js'
+import { exitOf } from '../../docs/tour/recipes.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import { blocksOf } from '../../tour/blocks.js'
-import { type Language, modulesMissing, sourceOf, startProgram } from '../../tour/programs.js'
-import { exitOf } from '../../tour/recipes.js'
 import type { Database } from './databases.js'
 
 type SetState = (client: unknown, id: number, state: string, token: number) => Promise<void>

@@ -1,8 +1,8 @@
 /** Runs the partitions guide's workers on PostgreSQL, and disconnects, pauses, kills and redeploys them. */
 import { partitionOf } from '@leasehold/client'
 import t, { type Test } from '#tap'
+import { type Language, modulesMissing } from '../../docs/tour/programs.js'
 import { waitFor } from '../../support/until.js'
-import { type Language, modulesMissing } from '../../tour/programs.js'
 import { serverMissing } from './databases.js'
 import { KEYS, Outbox, type Worker } from './outbox.js'
 

@@ -1,9 +1,9 @@
 /** The partitions guide's outbox on a real database, with a producer, the guide's workers and a log of their effects. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from '#tap'
+import { type Language, type Program, sourceOf, startProgram } from '../../docs/tour/programs.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { waitFor } from '../../support/until.js'
-import { type Language, type Program, sourceOf, startProgram } from '../../tour/programs.js'
 import { type Connection, type Database, startPostgres } from './databases.js'
 
 const GUIDE = 'docs/guides/partitions.md'

@@ -1,7 +1,7 @@
 /**
  * A Prometheus histogram that is cheap enough to observe for every frame and flush. prom-client's own hashes the labels
  * and converts a bucket's bound to a string on each observation, which takes 12x as long. Its registry has no public
- * interface for other metric classes, so its version is pinned (test/repo/private-apis.test.ts).
+ * interface for other metric classes, so its version is pinned (test/system/repo/private-apis.test.ts).
  */
 import type { Metric, Registry } from 'prom-client'
 

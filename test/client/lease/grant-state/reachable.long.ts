@@ -1,4 +1,4 @@
-/** Checks the invariants of a grant's state machine in every reachable state. test/mutants/grant-state.ts has faults for it. */
+/** Checks the invariants of a grant's state machine in every reachable state. test/system/mutants/grant-state.ts has faults for it. */
 import t from '#tap'
 import { INVARIANTS } from './invariants.js'
 import { START, transitionsFrom, type World } from './world.js'

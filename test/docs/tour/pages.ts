@@ -1,0 +1,46 @@
+/** The pages of the manual, and the steps in each. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { type Step, stepsOf } from './steps.js'
+
+export const ROOT = fileURLToPath(new URL('../../../../', import.meta.url))
+
+/** Pages outside docs/ whose examples are tested too. */
+const READMES = [
+  'README.md',
+  'client/README.md',
+  'bench/README.md',
+  'test/README.md',
+  'test/system/linearizability/README.md',
+]
+
+export function manualPages(): string[] {
+  const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })
+  return [...READMES, ...docs.filter((path) => path.endsWith('.md')).map((path) => `docs/${path}`)]
+}
+
+/** Pages whose examples continue those of another page, which run first, up to a heading. */
+const CONTINUED: Readonly<Record<string, { page: string; until: string }>> = {
+  'docs/operations/etcd.md': { page: 'docs/operations/move-to-etcd.md', until: '\n## Back up\n' },
+}
+
+const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
+
+function parseSteps(markdown: string): Step[] {
+  const { scripts } = JSON.parse(read('package.json')) as { scripts: object }
+  return stepsOf(markdown, Object.keys(scripts))
+}
+
+/** The steps of another page that this one continues. They are not on this page, so their line is 0. */
+export function stepsBefore(page: string): Step[] {
+  const continued = CONTINUED[page]
+  if (continued === undefined) return []
+  const parts = read(continued.page).split(continued.until)
+  if (parts.length !== 2) throw new Error(`${continued.page} must have one heading "${continued.until.trim()}"`)
+  return parseSteps(parts[0]!).map((step) => ({ ...step, line: 0 }))
+}
+
+export function stepsOfPage(page: string): Step[] {
+  return [...stepsBefore(page), ...parseSteps(read(page))]
+}

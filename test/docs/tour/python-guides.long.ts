@@ -1,0 +1,68 @@
+/** Runs the Python programs of the guides to locks, leader election, semaphores and read-write locks. */
+import t from '#tap'
+import { pythonMissing } from '../../python/python.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
+import { waitFor } from '../../support/until.js'
+import { stepsOfPage } from './pages.js'
+import { edited, sourceOf, startProgram } from './programs.js'
+import { countOf, exitOf, untilPrinted } from './recipes.js'
+
+const skip = pythonMissing()
+
+t.test('the Python programs', { skip }, async (t) => {
+  const cluster = new ProcessCluster(t)
+  const url = cluster.url(await cluster.serve('n1'))
+  const start = (page: string, edits: Record<string, string> = {}) =>
+    startProgram(t, 'python', sourceOf(`docs/guides/${page}.md`, 'python', edits), { LEASEHOLD_URL: url })
+  const untilLease = (name: string, holders: number, waiters: number) =>
+    waitFor(`${name} has ${holders} holders and ${waiters} waiters`, async () => {
+      const response = await fetch(`${url}/v1/leases/${encodeURIComponent(name)}`)
+      const lease = (await response.json()) as { holders?: unknown[]; waiters?: number }
+      return lease.holders?.length === holders && lease.waiters === waiters
+    })
+
+  const exports = [start('distributed-lock'), start('distributed-lock')]
+  t.same(await Promise.all(exports.map(exitOf)), [0, 0])
+  t.same(exports.map((one) => one.output()).sort(), [
+    'token 1: page 1\ntoken 1: page 2\n',
+    'token 2: page 1\ntoken 2: page 2\n',
+  ])
+
+  const longTtl = { 'ttl=15': 'ttl=3600' }
+  const failing = start('leader-election', { ...longTtl, 'time.sleep(1)': 'assert lease.token > 3; time.sleep(1)' })
+  await untilPrinted(failing, 'leading with token 4')
+  await untilPrinted(failing, "the leader's work failed")
+  const standby = start('leader-election', longTtl)
+  await untilLease('jobs/leader', 1, 1)
+  t.equal(countOf(standby, 'leading'), 0)
+  failing.child.kill('SIGTERM')
+  t.equal(await exitOf(failing), 0)
+  await untilPrinted(standby, 'leading with token 5')
+
+  // The work of the following programs lasts until their input ends.
+  const untilInputEnds = '__import__("sys").stdin.read()'
+  const inNode = edited(stepsOfPage('docs/guides/semaphores.md')[0]!.text, {
+    'const leasehold':
+      "const inputEnd = new Promise((end) => process.stdin.resume().once('end', end))\nconst leasehold",
+    'sleep(500, null, { signal })': 'inputEnd',
+  })
+  const python = start('semaphores', { 'time.sleep(0.5)': untilInputEnds })
+  await untilLease('db/migrations', 2, 1)
+  const node = startProgram(t, 'js', inNode, { LEASEHOLD_URL: url })
+  await untilLease('db/migrations', 2, 4)
+  python.child.stdin!.end()
+  t.equal(await exitOf(python), 0)
+  await untilLease('db/migrations', 2, 1)
+  node.child.stdin!.end()
+  t.equal(await exitOf(node), 0)
+  for (const one of [python, node]) t.equal(one.output().match(/migrating \w+ in slot [01]/g)?.length, 3)
+
+  const reader = start('read-write-lock', { 'print("reading")': `print("reading"); ${untilInputEnds}` })
+  await untilPrinted(reader, 'reading')
+  const writer = start('read-write-lock')
+  await untilLease('catalog', 1, 1)
+  await untilPrinted(writer, 'reading')
+  t.equal(countOf(writer, 'writing'), 0, 'readers share the lock, and a writer waits for them')
+  reader.child.stdin!.end()
+  for (const one of [reader, writer]) t.same([await exitOf(one), one.output()], [0, 'reading\nwriting\n'])
+})

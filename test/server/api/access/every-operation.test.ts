@@ -1,0 +1,221 @@
+/** Checks authorization for every route in the OpenAPI document and every opcode, so new ones are covered too. */
+import { once } from 'node:events'
+import {
+  checkPoolSpec,
+  checkQuotaSpec,
+  decodeRefused,
+  errorOfWire,
+  isNameless,
+  OP,
+  poolFields,
+  quotaFields,
+  RequestFrameWriter,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
+import { fastify } from 'fastify'
+import { WebSocket } from 'ws'
+import { newKey } from '#server/api/access/index.js'
+import { addAuthHooks } from '#server/api/http/request/authenticate.js'
+import t from '#tap'
+import { hello } from '../../../support/pair.js'
+import { RawSession } from '../../../support/raw-session.js'
+import { detailOf } from '../../../support/replies.js'
+import { AccessFixture, QUOTA } from './fixture.js'
+
+const HEALTH = / \/(healthz|readyz)$/
+
+async function routesOf(fixture: AccessFixture): Promise<string[]> {
+  const { paths } = await fixture.asAdmin('GET /openapi.json')
+  return Object.entries<object>(paths).flatMap(([path, methods]) =>
+    Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replaceAll(/\{\w+\}/g, 'x')}`),
+  )
+}
+
+async function statusOf(fixture: AccessFixture, ...what: Parameters<AccessFixture['open']>) {
+  const response = await fixture.open(...what)
+  response.destroy()
+  return response.statusCode
+}
+
+const NAMED_VERBS = VERBS.filter((verb) => !isNameless(verb))
+
+t.test('only the health routes answer without a valid credential', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const routes = await routesOf(fixture)
+  t.ok(routes.length > 50)
+  for (const route of [
+    ...routes,
+    'GET /openapi.json',
+    'GET /v1/session',
+    'HEAD /metrics',
+    'GET /nowhere',
+    'PATCH /v1/leases/x',
+  ])
+    for (const credential of [null, newKey()]) {
+      const headers = { 'leasehold-client': 'admin' }
+      t.equal(await statusOf(fixture, credential, route, undefined, { headers }), HEALTH.test(route) ? 200 : 401, route)
+    }
+  t.match((await fixture.request(null, 'GET /metrics')).headers, { 'www-authenticate': /^Bearer / })
+})
+
+t.test('full rights on other names grant access to no route except whoami', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('other', `${NAMED_VERBS}=y`)
+  for (const route of await routesOf(fixture)) {
+    if (HEALTH.test(route) || route.endsWith('/whoami')) continue
+    const list = / \/v1\/\w+$/.test(route) ? '?prefix=x' : ''
+    const query = route.endsWith('/check') ? '?principal=admin&verb=lease:read' : list
+    const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'y' }, { quota: 'x' }] } : undefined
+    t.equal(await statusOf(fixture, key, route + query, body), 403, route)
+  }
+})
+
+t.test('a read-only principal cannot write, list keys or roles, or take a backup', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('reader', VERBS.filter((verb) => verb.endsWith(':read')).join())
+  const changes = (await routesOf(fixture)).filter((route) => !/^(GET|HEAD) /.test(route))
+  for (const route of [...changes, 'GET /v1/cluster/backup', 'GET /v1/access/keys', 'GET /v1/access/roles']) {
+    const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'x' }] } : undefined
+    t.equal(await statusOf(fixture, key, route, body), 403, route)
+  }
+  for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(fixture, key, route), 200, route)
+})
+
+t.test('grants and anchors need quota:set, and the usage list needs quota:read', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  await fixture.asAdmin('PUT /v1/quotas/x', { perKey: true, allowances: [{ tokens: 1, per: 'month' }] })
+  const { key } = await fixture.key('user')
+  for (const [verb, route, body] of [
+    ['quota:set', 'POST /v1/quotas/x/keys/k/grant', { tokens: 1 }],
+    ['quota:set', 'POST /v1/quotas/x/keys/k/subscribe', { plan: null }],
+    ['quota:set', 'PUT /v1/quotas/x/keys/k/anchor', { anchor: 2 }],
+    ['quota:set', 'DELETE /v1/quotas/x/keys/k/anchor', undefined],
+    ['quota:set', 'POST /v1/quotas/x/assignments', { changes: [{ key: 'k', anchor: 2 }] }],
+    ['quota:read', 'GET /v1/quotas/x/keys', undefined],
+  ] as const) {
+    await fixture.allow('user', `${NAMED_VERBS.filter((other) => other !== verb)}=x`)
+    t.equal(await statusOf(fixture, key, route, body), 403, `${route} without ${verb}`)
+    await fixture.allow('user', `${verb}=x`)
+    t.equal(await statusOf(fixture, key, route, body), 200, route)
+  }
+})
+
+t.test('a route that declares no permission cannot be registered', async (t) => {
+  const app = fastify()
+  addAuthHooks(app as never, {} as never)
+  t.throws(() => app.get('/v1/new', () => 1), /must declare its permission/)
+  t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /must declare its permission/)
+})
+
+t.test('a session with a missing or wrong credential gets no reply to its requests', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const writer = new RequestFrameWriter()
+  for (const op of Object.values(OP)) writer.add(op, 1, op, 1_000, [])
+  const requests = writer.take()
+  const firstFrames = [hello({ clientName: 'admin' }), hello({ credential: newKey() }), requests]
+  for (const firstFrame of firstFrames) {
+    const socket = new WebSocket(`${fixture.url}/v1/session`)
+    const received: string[] = []
+    socket.on('message', (frame: Buffer) => received.push(errorOfWire(decodeRefused(frame).code)))
+    await once(socket, 'open')
+    socket.send(firstFrame)
+    socket.send(requests)
+    await once(socket, 'close')
+    t.same(received, [firstFrame === requests ? 'INVALID_ARGUMENT' : 'UNAUTHENTICATED'])
+  }
+})
+
+const ONCE = [1, 1, 0, 'x']
+const PAGE = ['x', null, 10]
+type Case = readonly [fields: readonly unknown[], ...enough: Verb[]]
+
+/** Request bodies for the name x, each with the verbs that allow it. With no verbs, any authenticated caller may. */
+const CASES: Record<keyof typeof OP, readonly Case[]> = {
+  acquire: [[[...ONCE, 'h', 1_000, 0, 0, 0, null], 'lease:hold']],
+  renew: [[['x', 1], 'lease:hold']],
+  release: [[['x', 1], 'lease:hold']],
+  transfer: [[['x', 1, 'h'], 'lease:hold']],
+  revoke: [[ONCE, 'lease:operate']],
+  get: [[['x'], 'lease:read', 'lease:hold']],
+  backoff: [[['x', 0], 'lease:read', 'lease:hold']],
+  hang: [[['x', 0, 1, 1_000], 'lease:hold']],
+  jobDelete: [],
+  list: [[PAGE, 'lease:read']],
+  history: [
+    [['x', null, null, 10], 'history:read'],
+    [[null, 'x', null, 10], 'history:read'],
+  ],
+  watch: [[['x', null], 'lease:read', 'quota:read', 'pool:read', 'history:read']],
+  quotaSet: [[[...ONCE, ...quotaFields(checkQuotaSpec(QUOTA))], 'quota:set']],
+  quotaDelete: [[ONCE, 'quota:set']],
+  keyPlanSet: [[[...ONCE, 'k', null], 'quota:set']],
+  keyAnchorSet: [[[...ONCE, 'k', 15], 'quota:set']],
+  keyGrant: [[['x', 'k', 1, null, 'r'], 'quota:set']],
+  keySubscribe: [[['x', 'k', null, 'r'], 'quota:set']],
+  quotaUsage: [[['x', 'current', null, null, 10], 'quota:read']],
+  keyAssignments: [[['x', null, 10], 'quota:read']],
+  quotaPause: [[[...ONCE, 1_000], 'quota:control', 'quota:set']],
+  keyBlock: [[[...ONCE, 'k', 1_000], 'quota:control', 'quota:set']],
+  keyChange: [
+    [['x', 'k', 1, 'r'], 'quota:take'],
+    [['x', 'k', null, 'r'], 'quota:set'],
+  ],
+  take: [
+    [[0, 'y', 1, null, 'x', 1, null], 'quota:take'],
+    [[2, 'x', 1, null], 'quota:read', 'quota:take'],
+    [[3, 'x', 1, null], 'quota:read', 'quota:take'],
+  ],
+  draw: [[['x', 1, 1, 0, 0, 0], 'quota:take']],
+  quotaGet: [[['x'], 'quota:read']],
+  quotaList: [[PAGE, 'quota:read']],
+  quotaTop: [[['x', 10], 'quota:read']],
+  poolSet: [[[...ONCE, ...poolFields(checkPoolSpec({ shardSize: 2 })), null], 'pool:set']],
+  poolDelete: [[[...ONCE, null], 'pool:set']],
+  workerJoin: [[[...ONCE, 'w', 'a', 1, 10_000], 'pool:join']],
+  workerCheckIn: [[['x', 'w', 1], 'pool:join']],
+  workerLeave: [
+    [['x', 'w', 1], 'pool:join', 'pool:set'],
+    [['x', 'w', 0], 'pool:set'],
+  ],
+  workerCordon: [[[...ONCE, 'w', true], 'pool:set']],
+  shardSizeSet: [[[...ONCE, 't', 8], 'pool:set']],
+  shardAssign: [[[...ONCE, 't'], 'pool:set']],
+  shardFree: [[[...ONCE, 't'], 'pool:set']],
+  poolGet: [[['x'], 'pool:read']],
+  poolList: [[PAGE, 'pool:read']],
+  shardGet: [[['x', 't'], 'pool:read']],
+  poolWatch: [[['x'], 'pool:read']],
+  cancelWait: [[[9]]],
+  acknowledge: [[[9]]],
+  keepRecord: [[[9, true]]],
+  cancelTake: [[[9]]],
+  unwatch: [[[1]]],
+  poolUnwatch: [[[1]]],
+  time: [[[]]],
+  accessChange: [],
+  backupRecord: [],
+  usageTake: [],
+  usageAdjust: [],
+  usageReverse: [],
+  usageSubscribe: [],
+}
+
+t.test('each session operation requires its verb on its name, according to the current role', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('one')
+  const session = await RawSession.connect(fixture.url, 'admin', 'a'.repeat(32), { credential: key })
+  t.teardown(() => session.terminate())
+  for (const verb of NAMED_VERBS) {
+    await fixture.allow('one', `${verb}=x`, `${NAMED_VERBS}=y`, VERBS.filter(isNameless).join())
+    const wrong: string[] = []
+    for (const [name, op] of Object.entries(OP))
+      for (const [fields, ...enough] of CASES[name as keyof typeof OP]) {
+        const reply = await session.send(op, fields).last
+        const allowed = enough.length === 0 || enough.includes(verb)
+        if (allowed === (errorOfWire(reply.code) === 'FORBIDDEN')) wrong.push(`${name}: ${detailOf(reply)}`)
+      }
+    t.same(wrong, [], verb)
+  }
+  t.equal(errorOfWire((await session.send(OP.accessChange, ['rescue', 'a'.repeat(64)]).last).code), 'INVALID_ARGUMENT')
+})

@@ -1,0 +1,124 @@
+/** `leasehold quota usage`, and the retries of a take, against scripted responses. */
+import { createServer, type IncomingMessage } from 'node:http'
+import { text } from 'node:stream/consumers'
+import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../../support/listen.js'
+import { inProcess } from '../../../support/process.js'
+import { ignoreStalls } from '../../../support/stalls.js'
+
+/** Responds with the next of `script`, or drops the connection if that is null. */
+async function scripted(t: Test, ...script: (object | null)[]) {
+  ignoreStalls(t)
+  const requests: IncomingMessage[] = []
+  const bodies: string[] = []
+  const member = createServer(async (request, response) => {
+    if (request.url === '/healthz') return response.end('{}')
+    requests.push(request)
+    bodies.push(await text(request))
+    const next: { status?: number } | null | undefined = script.shift()
+    return next ? response.writeHead(next.status ?? 200).end(JSON.stringify(next)) : request.socket.destroy()
+  })
+  const url = `http://127.0.0.1:${await listenOnFreePort(t, member)}`
+  return { requests, bodies, run: (line: string) => inProcess(['quota', ...line.split(' '), '--url', url]) }
+}
+
+const QUOTA = {
+  name: 'api',
+  bandwidths: [],
+  allowances: [{ tokens: 9, per: 'month' }],
+  timeZone: 'America/St_Johns',
+  perKey: true,
+}
+const WINDOW = { per: 'month', start: '2026-03-01T03:30:00.000Z', end: '2026-04-01T02:30:00.000Z' }
+const row = (key: string, plan: string | null = null) => ({ key, ...WINDOW, used: 5, granted: 0, plan })
+const page = (next: string | null, ...keys: string[]) => ({ usage: keys.map((key) => row(key)), next })
+const BUSY = { status: 503, code: 'OVERLOADED', retryAfterMs: 1 }
+
+t.test('usage follows every page, and escapes keys in its table', async (t) => {
+  const { run, requests } = await scripted(
+    t,
+    QUOTA,
+    page('1'),
+    page('2', 'a'),
+    BUSY,
+    page('3'),
+    page(null, '\x1b[2J\n'),
+  )
+  const cells = 'month   2026-03-01T00:00:00-03:30  2026-04-01T00:00:00-02:30  5     0        -     '
+  const head = 'PERIOD  START                      END                        USED  GRANTED  PLAN  KEY\n'
+  const out = `${head}${cells}a\n${cells}"\\u001b[2J\\n"\n`
+  t.match(await run('usage api --previous --per month'), { code: 0, out, err: '' })
+  t.equal(requests.at(-1)!.url, '/v1/quotas/api/keys?window=previous&limit=1000&per=month&after=3')
+})
+
+t.test('usage fails if it is incomplete, and warns if nothing is counted', async (t) => {
+  const failures = [
+    [{ status: 404, code: 'QUOTA_NOT_FOUND' }, 1],
+    [{ usage: [] }, 3],
+  ] as const
+  for (const [failure, code] of failures) {
+    const { run } = await scripted(t, QUOTA, page('1', 'a'), failure)
+    t.match(await run('usage api --csv'), { code, err: /the report is incomplete/ })
+  }
+  const { run } = await scripted(t, QUOTA, page(null), QUOTA, page(null, 'a', 'b'))
+  t.match(await run('usage api --per day'), { code: 0, out: /^PERIOD.*KEY\n$/, err: /has no allowance per day/ })
+  const line = (key: string) => `${JSON.stringify({ ...row(key), billable: 5 })}\n`
+  t.equal((await run('usage api --json')).out, line('a') + line('b'))
+})
+
+t.test('usage in JSON has billable, although the member omits it', async (t) => {
+  const amounts = (n: number) => ({ used: 50 * n, reserved: 7 * n, cleared: 20 * n, clearedReserved: 2 * n })
+  const plans = [null, 'pro'].map((plan, at) => ({ plan, ...amounts(at + 1) }))
+  const { run } = await scripted(t, QUOTA, { usage: [{ ...row('a'), ...amounts(3), plans }], next: null })
+  const { out } = await run('usage api --json')
+  t.match(JSON.parse(out), { used: 150, billable: 183, plans: [{ billable: 61 }, { billable: 122 }] })
+})
+
+t.test('keys in CSV stay text, and can be recovered', async (t) => {
+  const plain = ['acme', 'customer-42', 'k1', 'a,b', 'a"b"', 'a;=1', '42abc', 'müller', '日本', "o'neil"]
+  const formulas = ['=1+1', '+1', '-1', '@a', '\t=1', '\r=1', ' =1', '＝1', "'a", 'a\r\nb', 'a\x1bb', '#N/A']
+  const values = ['007', '12345678901234567890', '1e5', '2026-01-02', '1/2', 'TRUE', 'wahr', 'MARCH1', 'Dec 1', 'CHF5']
+  const keys = [...plain, ...formulas, ...values]
+  const { run } = await scripted(t, QUOTA, page('1', ...keys), { usage: [row('z', '007')], next: null })
+  const rest = 'month,2026-03-01T00:00:00-03:30,2026-04-01T00:00:00-02:30,5,0,'
+  const lines = keys.map((key) => `"${plain.includes(key) ? '' : "'"}${key.replaceAll('"', '""')}",${rest}`)
+  const csv = ['\ufeffkey,per,start,end,used,granted,plan', ...lines, `"z",${rest}"'007"`, '']
+  t.equal((await run('usage api --csv')).out, csv.join('\r\n'))
+})
+
+t.test('a take whose outcome is unknown is repeated only if it counts against an allowance', async (t) => {
+  const balance = { remaining: 1, limit: 2, resetMs: 0 }
+  const counted = { ...balance, limits: [{ kind: 'allowance' }] }
+  const taken = { ...balance, taken: 1 }
+  const { run, requests } = await scripted(t, { status: 503, code: 'SHUTTING_DOWN' }, null, counted, taken)
+  t.match(await run('take api --key k'), { code: 0, out: 'took 1; 1 of 2 left, full in 0 ms\n' })
+  const takes = requests.filter(({ method }) => method === 'POST').map(({ headers }) => headers)
+  const key = String(takes[0]!['idempotency-key'])
+  t.same(
+    takes.map((headers) => [headers['idempotency-key'], headers['leasehold-attempt']]),
+    ['1', '2', '3'].map((attempt) => [key, attempt]),
+  )
+  for (const script of [[balance], [counted, { ...BUSY, executed: false }]]) {
+    const { run } = await scripted(t, null, ...script, taken)
+    t.match(await run('take api --key k'), { code: 3, err: /may or may not have been executed/ })
+  }
+})
+
+t.test('quota set omits, and so keeps, the allowances of a quota that it may not read', async (t) => {
+  const { run, bodies } = await scripted(t, { status: 403, code: 'FORBIDDEN' }, QUOTA)
+  t.equal((await run('set api --per-key --rate 1/s --plan-allowance pro=1/day --json')).code, 0)
+  t.same(bodies.at(-1)!.match(/"(allowances|timeZone)":[^:]*/g), ['"allowances":[{"tokens"'])
+})
+
+t.test('a server that predates allowances is reported as too old', async (t) => {
+  const noRoute = { status: 404, code: 'ROUTE_NOT_FOUND' }
+  const unknownField = { status: 400, code: 'INVALID_ARGUMENT', detail: 'unknown field: "allowances", "timeZone"' }
+  const { run } = await scripted(t, { status: 404 }, unknownField, QUOTA, noRoute, noRoute, noRoute)
+  for (const line of ['set a --per-key --allowance 1/day', 'usage a', 'grant a k 1', 'key a k --anchor 2 --plan p'])
+    t.match(await run(line), { code: 1, err: /the server is too old for allowances/ }, line)
+})
+
+t.test('quota subscribe retries a lost response, and reports an older server', async (t) => {
+  const { run } = await scripted(t, null, { status: 404, code: 'ROUTE_NOT_FOUND' })
+  t.match(await run('subscribe a k --plan p'), { code: 1, err: /too old for subscriptions/ })
+})

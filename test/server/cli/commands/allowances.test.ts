@@ -1,0 +1,167 @@
+/** Allowances in `leasehold quota`, `apply` and `export`, against an in-memory member. */
+import { get } from 'node:http'
+import { json } from 'node:stream/consumers'
+import { checkQuotaSpec } from '@leasehold/protocol'
+import t from '#tap'
+import { midMonthClock } from '../../../support/real.js'
+import { applyCluster } from '../support/apply-cluster.js'
+
+const SET = 'quota set api --per-key --rate 60/d'
+const LIMITS = '--allowance 1000/month --time-zone Europe/Berlin --plan pro=600/d --plan-allowance pro=100000/month'
+
+const { run, ok, apply, writes, state, env } = await applyCluster(t, { clock: midMonthClock })
+
+t.test('quota set replaces allowances, and warns about those that it removes', async (t) => {
+  const shown = `rate       60/d
+allowance  1000/month
+time zone  Europe/Berlin
+kind       per key
+plan       pro 600/d, allowance 100000/month
+plan       off allowance 0/day 0/week
+`
+  const { out, err } = await run(`${SET} ${LIMITS} --plan-allowance off=0/day --plan-allowance off=0/week`)
+  t.same([out.slice(out.indexOf('rate')), err], [shown, ''])
+  t.equal(await ok('quota get api'), out)
+  t.match(await ok('quota list'), /per key, allowance 1000\/month, time zone Europe\/Berlin, plans pro off\n$/)
+  t.match(await run('quota set api --rate 1/s'), { code: 1, err: /omitting --per-key would stop counting the usage/ })
+  t.same((await run(`${SET} --plan pro=600/d`)).err.match(/\S+: .* -> .*/g), [
+    'allowance: 1000/month -> (none)',
+    'timeZone: Europe/Berlin -> UTC',
+    'plans.pro.allowance: 100000/month -> (none)',
+    'plans.off.allowance: 0/day -> (none)',
+    'plans.off.allowance: 0/week -> (none)',
+  ])
+  t.notMatch(await ok('quota get api'), /allowance|zone/)
+  const refused: [line: string, code: number, err: RegExp][] = [
+    ['set a --rate 1000/month', 2, /use --allowance 1000\/month/],
+    ['set a --rate 1/s --plan pro=5/week', 2, /use --plan-allowance pro=5\/week/],
+    ['set a --allowance 1/year', 2, /minute, hour, day, week or month/],
+    ['set a --allowance 1/day', 1, /--allowance requires --per-key/],
+    ['set a --per-key --allowance 1/day --allowance 2/d', 1, /one allowance per period/],
+    ['set a --per-key --allowance 1/day --time-zone Europe/Bern', 1, /Europe\/Bern/],
+    ['key api k --anchor 32', 2, /from 1 to 31/],
+    ['grant api k 0', 2, /TOKENS expects a whole number from 1/],
+    ['grant api k 1', 1, /api has no allowance/],
+  ]
+  for (const [line, code, err] of refused) t.match(await run(`quota ${line}`), { code, err }, line)
+})
+
+t.test("a key's limits are listed, and it gets grants and an anchor", async (t) => {
+  await ok(`${SET} ${LIMITS.replace('1000/', '0/')}`)
+  const denied = await run('quota take api --key k')
+  t.match(denied, { code: 1, out: '', err: /\nallowance per month +0 +0 +0 \(exhausted\) +in .*, at 20.*:00:00Z\n$/ })
+  t.match(denied.err, /\nrate per 1d +60 +0 +60 +-\n/)
+  t.match(await ok('quota grant api k 7 --per month'), /^granted 7 to k; 7 of 7 left\n/)
+  t.match(await ok('quota grant api k 2 --take-back'), /^took back up to 2 from k; 5 of 5 left\n/)
+  t.match(await ok('quota key api k --under-plan pro'), /^600 of 600 left under plan pro\n.* 100005 +0 +100005 /s)
+  t.equal(state.keyPlan('api', 'k'), null)
+  t.match(await ok('quota take api --key k --cost 2'), /^took 2; .*\nallowance per month +5 +2 +3 /s)
+  t.match(await ok('quota usage api'), /\nmonth +\S+-01T00:00:00\+0[12]:00 +\S+ +2 +5 +- +k\n$/)
+  t.match(await ok('quota key api new --anchor 31'), /; anchor day 31\n/)
+  t.notMatch(await ok('quota key api new --no-anchor'), /anchor/)
+  t.match(await run('__complete quota key api k --under-plan', ''), { out: 'pro\t\n' })
+})
+
+t.test('quota subscribe starts one month for each subscription', async (t) => {
+  await ok('quota set paid --per-key --allowance 10/month --plan-allowance pro=100/month')
+  await ok('quota take paid --key a/b --cost 3')
+  const subscribe = (flags: string) => run(`quota subscribe paid a/b ${flags}`)
+  const { out } = await subscribe('--plan pro')
+  t.match(out, /^subscribed a\/b\nplan +pro\nanchor +day \d+\nmonth +\S+Z to \S+Z\n$/)
+  t.match(await ok('quota take paid --key a/b --cost 5'), /95 of 100 left/)
+  t.equal((await subscribe('--plan pro')).out, out.replace(/.*/, 'already subscribed a/b; nothing was changed'))
+  t.match(JSON.parse(await ok('quota usage paid --json')), { plan: 'pro', billable: 5 })
+  t.match(JSON.parse(await ok('quota usage paid --json --previous')), { plan: null, billable: 3 })
+  for (const replayed of [false, true])
+    t.match(JSON.parse((await subscribe('--no-plan --idempotency-key pay-1 --json')).out), { plan: null, replayed })
+  t.match(await subscribe('--plan pro --idempotency-key pay-1'), { code: 1, err: /IDEMPOTENCY_MISMATCH/ })
+  t.match(await subscribe('--plan por'), { code: 1, err: /por/ })
+  for (const flags of ['--json', '--plan pro --no-plan']) t.match(await subscribe(flags), { code: 2, err: /either/ })
+  await ok('quota delete paid')
+})
+
+const FILE = `quotas:
+  api:
+    per-key: true
+    allowances: [1_000/month, {tokens: 0, per: day}]
+    timeZone: Etc/GMT+1
+    plans: {fast: 5/s, pro: {rate: 9/s, allowance: 5/week}, bulk: {allowances: {tokens: 1e6, per: month}}}
+`
+
+t.test('a file is the whole truth about allowances', async (t) => {
+  await apply(FILE)
+  const exported = `quotas:
+  api:
+    allowance: [1000/month, 0/day]
+    time-zone: "Etc/GMT+1"
+    per-key: true
+    plans:
+      bulk:
+        allowance: 1000000/month
+      fast: 5/s
+      pro:
+        rate: 9/s
+        allowance: 5/week
+pools: {}
+`
+  t.equal(await ok('export'), exported)
+  for (const same of [FILE, exported, await ok('export --json')])
+    t.same([(await apply(same)).out, writes], ['no changes\n', []])
+  const plain = 'quotas: {api: {per-key: true, rate: 1/s, plans: {fast: 5/s, pro: 9/s}}}'
+  const diff = `~ quota api
+    allowance: [1000/month, 0/day] -> (none)
+    time-zone: "Etc/GMT+1" -> UTC
+    plans.bulk.allowance: 1000000/month -> (none)
+    plans.pro: {rate: 9/s, allowance: 5/week} -> 9/s
+    rate: (none) -> 1/s
+1 to update
+`
+  t.equal((await apply(plain, '--dry-run')).out, diff)
+  t.match(await apply('quotas: {}', '--prune', 'api', '--strict'), { code: 2, err: /stops counting usage/ })
+  t.match(await apply(plain), { code: 0, err: /from Etc.GMT.1 to UTC\n.*removes the allowance 5\/week of plan pro/ })
+  t.equal((await apply(plain)).out, 'no changes\n')
+  const problems: [fields: string, problem: RegExp][] = [
+    ['rate: 5/month', /use allowance: 5\/month/],
+    ['rate: 1/s, plans: {a: 5/month}', /plans.a "5\/month" is not a rate/],
+    ['rate: 1/s, plans: {a: {}}', /plans.a needs a rate/],
+    ['allowance: {tokens: 5}', /allowance needs per/],
+    ['allowance: {tokens: 1.000, per: day}', /allowance.tokens expects a whole number in decimal/],
+    ['allowance: 1/day, allowances: 2/day', /give only one of them/],
+    ['allowance: 1/day, timeZone: Europe/Bern', /^f:1:47: quota b: there is no time zone Europe\/Bern/],
+  ]
+  for (const [fields, err] of problems)
+    t.match(await apply(`quotas: {b: {per-key: true, ${fields}}}`), { code: 2, err }, fields)
+})
+
+t.test('the CLI of 0.3.0 gets limits that it can read, and writing them back changes nothing', async (t) => {
+  await apply(FILE)
+  type Quota = { bandwidths: unknown[]; plans: Record<string, { bandwidths: unknown[] }> }
+  const read = <Body>(path: string, more = {}) =>
+    new Promise<Body>((resolve) => {
+      const headers = { accept: 'application/json', 'leasehold-client': 'ops', ...more }
+      get(env.LEASEHOLD_URL + path, { headers, agent: false }, (response) => resolve(json(response) as Promise<Body>))
+    })
+  const quota = await read<Quota>('/v1/quotas/api')
+  const { bandwidths, plans } = quota
+  t.same((await read<{ quotas: Quota[] }>('/v1/quotas')).quotas, [quota])
+  t.same(Object.values(plans).flatMap(Object.keys), ['bandwidths', 'bandwidths', 'bandwidths'])
+  const { version } = state.quota('api')!
+  const body = JSON.stringify(checkQuotaSpec({ bandwidths, plans, perKey: true }))
+  const headers = { 'content-type': 'application/json' }
+  const response = await fetch(`${env.LEASEHOLD_URL}/v1/quotas/api`, { method: 'PUT', headers, body })
+  t.match(await response.json(), { version })
+  for (const other of [{ 'user-agent': 'curl' }, { 'leasehold-attempt': '1' }])
+    t.same((await read<Quota>('/v1/quotas/api', other)).bandwidths, [])
+})
+
+t.test('quota key reports a change as made, although the caller may not read the key', async (t) => {
+  const { run, ok, apply, state, env, enableAuthentication } = await applyCluster(t)
+  await enableAuthentication()
+  await apply('roles: {billing: {rules: [{prefix: api, verbs: [quota:set]}], principals: [billing]}}')
+  await ok(`${SET} ${LIMITS}`)
+  env.LEASEHOLD_CREDENTIAL = (await ok('access key create billing')).trim()
+  const err = 'changed k; showing it needs the permission quota:read\n'
+  t.match(await run('quota key api k --plan pro --anchor 3'), { code: 0, out: '', err })
+  t.strictSame([state.keyPlan('api', 'k'), state.keyAnchor('api', 'k')], ['pro', 3])
+  t.match(await run('quota key api k'), { code: 1, err: /FORBIDDEN/ })
+})

@@ -1,0 +1,149 @@
+/** `jobs`, and the outcomes in `lease get`, `history` and `watch`. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import type { Test } from 'tap'
+import { cellsWithPrincipal } from '#server/cli/io/events.js'
+import t from '#tap'
+import { memoryReplica, type ReplicaSetup, serve } from '../../../support/member.js'
+import { failed, HOSTILE_TEXT, Outcomes, SUCCEEDED, sendTo } from '../../../support/outcomes.js'
+import { inProcess } from '../../../support/process.js'
+import { waitFor } from '../../../support/until.js'
+
+const cliOf = (url: string) => (line: string) => inProcess(line.split(' '), { LEASEHOLD_URL: url })
+
+async function start(t: Test, setup: ReplicaSetup = {}) {
+  const served = await serve({ replica: await memoryReplica({ bootstrapped: true, ...setup }) })
+  t.teardown(() => served.close())
+  const cli = cliOf(served.url)
+  return { cli, out: async (line: string) => (await cli(line)).out, outcomes: new Outcomes(sendTo(served.url)) }
+}
+
+/** The cells of each line, with `AGE` and `TIME` in place of those. */
+const rowsOf = (text: string): string[] =>
+  text
+    .trimEnd()
+    .replaceAll(/[\d.]+ (?:s|min) ago/g, 'AGE')
+    .replaceAll(/\d{4}-\S+Z/g, 'TIME')
+    .replaceAll(/ {2,}/g, '|')
+    .split('\n')
+
+t.test('jobs are listed, shown, completed and deleted', async (t) => {
+  const { cli, out, outcomes } = await start(t)
+  t.match(await cli('jobs'), { code: 0, out: /^NAME .*\n$/, err: /^no outcomes are recorded: runOnce/ })
+  await outcomes.run('a/daily', SUCCEEDED, { expectEveryMs: 90_000_000 })
+  await outcomes.run('a/leader', {}, { record: 'leader' })
+  await outcomes.startGroup('outbox')
+  const all = [
+    'NAME|KIND|STATUS|HOLDER|LAST SUCCESS|FAILURES|LAST ERROR',
+    'outbox|group|failing|relay-1+1|AGE|3|TypeError on relay-2, AGE',
+    'a/leader|leader|unowned|-|-|0|-',
+    'a/daily|job|ok|-|AGE|0|-',
+  ]
+  t.same(rowsOf(await out('jobs')), all)
+  t.same(rowsOf(await out('jobs list --prefix a/ --status ok')), [all[0], all[3]])
+  t.match(await cli('jobs --status overdue'), { code: 0, err: '' })
+  t.equal((await cli('jobs --limit 1')).err, 'more: --after failing:outbox, or --all\n')
+  t.same(rowsOf(await out('jobs --after failing:outbox')).slice(1), all.slice(2))
+  t.match(JSON.parse(await out('jobs --json --limit 1')), { jobs: [{ name: 'outbox' }], next: 'failing:outbox' })
+  t.equal(rowsOf(await out('jobs --json --all')).length, 3)
+  t.match(await cli('jobs --status bad'), { code: 2, err: /failing, overdue, unowned, ok/ })
+
+  t.match(rowsOf(await out('jobs get outbox')), [
+    'name|outbox',
+    'kind|group',
+    'status|failing, unowned',
+    'last success|TIME (AGE)',
+    'failures|3 in a row',
+    'last failure|TIME (AGE) on relay-2, partition 2',
+    'error|TypeError',
+    'message|bad row',
+    'last start|TIME (AGE) on relay-2',
+    'running on|relay-1, relay-2',
+    'partitions|3 (2 held, 1 failing)',
+    'hanging|1 call',
+    '',
+    'PARTITION|STATUS|HOLDER|LAST SUCCESS|FAILURES|BACKOFF|HANGING|LAST ERROR',
+    /^2\|failing\|relay-2\|-\|3\|.+\|1\|TypeError on relay-2, AGE: bad row$/,
+    '1|unowned|-|AGE|0|-|0|-',
+    '0|ok|relay-1|AGE|0|-|0|-',
+  ])
+  t.match(await out('jobs get a/daily'), /\nexpected +every 25 h, due \S+Z\n(.*\n)*running on +-\n$/)
+  t.match(JSON.parse(await out('jobs get a/daily --json')), { status: 'ok', slots: [{ slot: 0 }] })
+  t.match(await out('__complete jobs '), /^get\t.*\ndelete\t.*\n$/)
+  t.equal(await out('__complete jobs delete a/'), 'a/leader\tunowned\na/daily\tok\n')
+  t.match(await out('help jobs'), /jobs get NAME.*jobs delete NAME/)
+
+  t.match(await cli('jobs delete a/leader'), { code: 0, out: 'deleted the outcomes of a/leader\n' })
+  t.match(await cli('jobs delete a/leader'), { code: 1, out: '', err: /no outcomes are recorded for a\/leader/ })
+  t.match(await cli('jobs delete a/leader --json'), { code: 1, out: '{"deleted":false}\n' })
+  t.match(await cli('jobs get a/leader'), { code: 1, out: '', err: /JOB_NOT_FOUND/ })
+})
+
+t.test('lease get shows the outcome of a held lease only', async (t) => {
+  const { cli, out, outcomes } = await start(t)
+  await outcomes.run('nightly', failed('TypeError'))
+  t.match(await cli('lease get nightly'), { code: 1, out: '', err: /LEASE_NOT_FOUND/ })
+  await outcomes.start('nightly')
+  t.match(await out('lease get nightly'), /\nstatus +failing\nlast success +never\n(.*\n)*error +TypeError\n$/)
+  await outcomes.startGroup('outbox')
+  t.match(await out('lease get outbox'), /\nstatus +failing, unowned\n(.*\n)*SLOT .*\n0 .*\n2 .*\n$/)
+  await cli('lease acquire plain')
+  t.match(await out('lease get plain'), /\nwaiters +0\n$/)
+})
+
+t.test('history and watch show the attempts of a window', async (t) => {
+  const { out, outcomes } = await start(t)
+  const window = { attempts: 3, atLeastMs: 600_000 }
+  await outcomes.start('nightly', { ...window, ttlMs: 100 })
+  let token = 0
+  await waitFor('the retry is granted', async () => {
+    token = await outcomes.start('nightly', { ...window, window: 1, holder: 'web-2' }).catch(() => 0)
+    return token > 0
+  })
+  await outcomes.end('nightly', token, SUCCEEDED)
+  const expected = [
+    'TIME|granted|nightly|web-1|1|acquire',
+    'TIME|expired|nightly|web-1|1|expired; work failed: expired',
+    'TIME|granted|nightly|web-1|2|kept-after-release',
+    'TIME|expired|nightly|web-1|2|kept-after-release',
+    'TIME|granted|nightly|web-2|3|acquire',
+    'TIME|released|nightly|web-2|3|released; work succeeded',
+    'TIME|granted|nightly|web-2|4|kept-after-release',
+  ]
+  t.same(rowsOf(await out('history nightly')).slice(1), expected)
+  const { events } = JSON.parse(await out('history nightly --json'))
+  t.same(rowsOf(await out(`watch --after ${events[0].cursor} --count 6`)), expected.slice(1))
+  t.same(cellsWithPrincipal(events[5]).slice(-3), ['released', events[5].principal, 'work succeeded'])
+  t.match(await out('history --verify'), /^verified 7 changes/)
+})
+
+t.test('errors and messages stay text', async (t) => {
+  const { out, outcomes } = await start(t)
+  await outcomes.startGroup('outbox', HOSTILE_TEXT, HOSTILE_TEXT)
+  await outcomes.run('nightly', failed(HOSTILE_TEXT))
+  for (const line of ['jobs', 'jobs get outbox', 'lease get outbox', 'history', 'jobs --json']) {
+    const text = await out(line)
+    t.match(text, /E\\u001b\[31m\\r\\nforged/, line)
+    t.notMatch(text, /^forged|(?!\n)[\p{Cc}\p{Bidi_Control}]/mu, line)
+  }
+  t.equal(JSON.parse(await out('jobs get outbox --json')).lastError.message, HOSTILE_TEXT)
+})
+
+t.test('an older format or member is explained', async (t) => {
+  const { cli } = await start(t, { holdFormat: 6 })
+  for (const line of ['jobs', 'jobs --json', 'jobs --status failing'])
+    t.match(await cli(line), { code: 0, err: /records no outcomes before format 7/ }, line)
+  t.match(await cli('jobs get a'), { code: 1, err: /before format 7/ })
+  t.match(await cli('jobs delete a'), { err: /needs format 7/ })
+
+  const old = createServer(({ url }, response) => {
+    response.writeHead(url === '/healthz' ? 200 : 404, { 'content-type': 'application/json' })
+    response.end(url === '/healthz' ? '{}' : '{"code":"ROUTE_NOT_FOUND"}')
+  }).listen(0, '127.0.0.1')
+  t.teardown(() => void old.close())
+  await once(old, 'listening')
+  const oldCli = cliOf(`http://127.0.0.1:${(old.address() as AddressInfo).port}`)
+  for (const line of ['jobs', 'jobs get a', 'jobs delete a'])
+    t.match(await oldCli(line), { code: 1, out: '', err: /too old to record outcomes/ }, line)
+})

@@ -1,0 +1,201 @@
+/** What `apply --prune`, `quota delete` and `quota reset` do to usage, and how `quota usage` and `quota key` show it. */
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import t, { type Test } from '#tap'
+import { midMonthClock } from '../../../support/real.js'
+import { applyCluster } from '../support/apply-cluster.js'
+
+const FILE = `quotas:
+  api:
+    per-key: true
+    rate: 1000/d
+    allowance: 100/month
+    time-zone: Asia/Tokyo
+    plans: {pro: {rate: 1000/d, allowance: 900/month}}
+`
+const JANUARY = '2026-01-01T00:00:00+09:00,2026-02-01T00:00:00+09:00'
+const PRUNE = ['quotas: {}', '--prune', 'api'] as const
+
+async function cluster(t: Test, setup: { holdFormat?: number } = {}) {
+  let shiftMs = 0
+  const clock = { ...midMonthClock, wallMs: () => midMonthClock.wallMs() + shiftMs }
+  const member = await applyCluster(t, { clock, ...setup })
+  await member.apply(FILE)
+  const setDate = (date: string) => {
+    shiftMs = Date.parse(date) - midMonthClock.wallMs()
+  }
+  const csvRows = async (flags: string) =>
+    (await member.ok(`quota usage api --csv ${flags}`)).split('\r\n').slice(1, -1)
+  return { ...member, setDate, csvRows }
+}
+
+t.test('a pruned quota keeps its records until it is deleted', async (t) => {
+  const { run, ok, apply, state, setDate, csvRows } = await cluster(t)
+  await ok('quota key api acme --plan pro')
+  await ok('quota key api other --anchor 5')
+  await ok('quota take api --key acme --cost 7')
+  setDate('2026-02-01T00:05Z')
+  const january = [`"acme",month,${JANUARY},7,0,"pro"`]
+  t.strictSame(await csvRows('--since 2026-02-01'), january, 'January ended at midnight in Tokyo')
+  t.strictSame(await csvRows('--since 2026-02-01T00:00Z'), [])
+
+  const { code, out, err } = await apply(...PRUNE)
+  t.strictSame([code, out], [0, 'deleted quota api\n1 deleted\n'])
+  t.match(err, /kept the usage of 1 key, 1 assigned plan, 1 anchor; read with .*"leasehold quota delete api"\n$/)
+  t.notMatch(err, /erases/)
+  t.match(await run('quota usage api --since 2026-02-01 --csv'), {
+    code: 0,
+    out: '\ufeffkey,per,start,end,used,granted,plan\r\n"acme",month,2025-12-31T15:00:00+00:00,2026-01-31T15:00:00+00:00,7,0,"pro"\r\n',
+    err: /api was deleted or is no longer per-key/,
+  })
+  await apply(FILE)
+  t.strictSame([await csvRows('--previous'), state.keyAnchor('api', 'other')], [january, 5])
+
+  await apply('quotas: {api: {rate: 1/s}}')
+  const [change] = JSON.parse((await apply(...PRUNE, '--json')).out).changes
+  t.strictSame(change.kept, { usage: 1, plans: 1, anchors: 1 }, 'a shared quota keeps what it had as a per-key one')
+  await apply(FILE)
+  t.match(await ok('quota delete api --keep-usage'), /^deleted api\nkept the usage of 1 key/)
+  t.equal(await ok('quota delete api'), 'deleted api\nerased the usage of 1 key, 1 assigned plan, 1 anchor\n')
+  t.match(await run('quota usage api --previous'), { code: 1, err: /QUOTA_NOT_FOUND/ })
+})
+
+t.test('the command that a prune suggests lists the month in progress', async (t) => {
+  const { run, ok, apply } = await cluster(t)
+  await ok('quota take api --key acme --cost 7')
+  const [, command] = /read with "leasehold (.*?)"/.exec((await apply(...PRUNE)).err)!
+  t.match(await run(command!), { code: 0, out: / 7 .* acme\n/ })
+})
+
+for (const mayReadFormat of [true, false]) {
+  t.test(`at format 5, apply erases no usage (may read the format: ${mayReadFormat})`, async (t) => {
+    const { run, ok, apply, state, env, setDate, enableAuthentication } = await cluster(t, { holdFormat: 5 })
+    if (!mayReadFormat) {
+      await enableAuthentication()
+      await apply('roles: {ci: {rules: [{prefix: api, verbs: [quota:read, quota:set, quota:take]}], principals: [ci]}}')
+      env.LEASEHOLD_CREDENTIAL = (await ok('access key create ci')).trim()
+    }
+    t.match(await apply(...PRUNE), { code: 0, out: 'deleted quota api\n1 deleted\n' }, 'it has no usage')
+    await apply(FILE)
+    await ok('quota take api --key acme')
+    for (const date of ['2026-01-20', '2026-02-02']) {
+      setDate(date)
+      for (const quotas of ['{api2: {rate: 1/s}}', '{api: {rate: 1/s}, api2: {rate: 1/s}}']) {
+        const err = /would erase its usage, which a cluster before format 6 cannot keep.*nothing was changed/s
+        t.match(await apply(`quotas: ${quotas}`, '--prune', 'api'), { code: 2, err })
+        t.strictSame([state.quotaSpec('api')?.perKey, state.quotaSpec('api2')], [true, undefined])
+      }
+    }
+    t.match(await run('quota delete api --keep-usage'), { code: 3, err: /UPGRADE_PENDING/ })
+    t.equal(await ok('quota delete api'), 'deleted api\n')
+  })
+}
+
+t.test(
+  'a dry run that cannot read the format changes nothing, even behind a proxy that removes conditions',
+  async (t) => {
+    const { ok, apply, state, env, enableAuthentication } = await cluster(t)
+    await ok('quota take api --key acme')
+    await enableAuthentication()
+    await apply('roles: {ci: {rules: [{prefix: api, verbs: [quota:read, quota:set]}], principals: [ci]}}')
+    env.LEASEHOLD_CREDENTIAL = (await ok('access key create ci')).trim()
+    const member = env.LEASEHOLD_URL
+    const proxy = createServer((incoming, outgoing) => {
+      const { 'if-match': _, 'if-none-match': __, ...headers } = incoming.headers
+      const forwarded = request(`${member}${incoming.url}`, { method: incoming.method, headers, agent: false })
+      forwarded.on('response', (response) => response.pipe(outgoing.writeHead(response.statusCode!, response.headers)))
+      incoming.pipe(forwarded)
+    })
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    t.teardown(() => void proxy.close())
+    env.LEASEHOLD_URL = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`
+    t.match(await apply(...PRUNE, '--dry-run'), { code: 0, err: /stays readable/ })
+    t.equal(state.quotaSpec('api')?.perKey, true)
+  },
+)
+
+t.test('resets, estimates and changes of plan are listed with --details', async (t) => {
+  const { run, ok, env, csvRows } = await cluster(t)
+  await ok('quota take api --key acme --cost 10')
+  t.equal((await run('quota usage api')).err, '')
+  t.match(await ok('quota reset api acme --only rates'), /^reset the rates of acme; 90 of 100 left\n.* 1000 +0 +1000 /s)
+  await ok('quota take api --key acme --cost 1')
+  t.match(
+    await ok('quota reset api acme --only month'),
+    /^reset the allowance per month of acme; .* 1000 +1 +999 .*\nresets have cleared 11 tokens this month, which stay/s,
+  )
+  await ok('quota key api acme --plan pro')
+  await ok('quota grant api acme 50')
+  await ok('quota take api --key acme --cost 3')
+  const body = JSON.stringify({ key: 'acme', cost: 200, estimate: true })
+  const headers = { 'content-type': 'application/json' }
+  await (await fetch(`${env.LEASEHOLD_URL}/v1/quotas/api/take`, { method: 'POST', headers, body })).text()
+  await ok('quota grant api idle 5')
+
+  t.strictSame(await csvRows('--details'), [
+    `"acme",month,${JANUARY},0,0,,0,11,0,11`,
+    `"acme",month,${JANUARY},203,50,"pro",200,0,0,3`,
+    `"idle",month,${JANUARY},0,5,,0,0,0,0`,
+  ])
+  t.strictSame(await csvRows('--key acme'), [`"acme",month,${JANUARY},203,50,"pro"`])
+  t.match(await ok('quota usage api --details'), /BILLABLE +PLAN +KEY\n.*\n.* 203 +50 +200 +0 +0 +3 +pro +acme\n/)
+  const omitted = 'reserved tokens, cleared tokens, usage under other plans'
+  const warning = `leasehold: warning: this report omits what changes a bill: ${omitted}; add --details\n`
+  for (const flags of ['', ' --csv', ' --details', ' --json'])
+    t.equal((await run(`quota usage api${flags}`)).err, /details|json/.test(flags) ? '' : warning)
+  t.match(
+    await ok('quota key api acme'),
+    /\nUSAGE +START +END +USED +RESERVED +GRANTED +CLEARED\n.* 203 +200 +50 +11\n$/,
+  )
+})
+
+t.test('quota key shows when the next month starts after a new anchor', async (t) => {
+  const { ok } = await cluster(t)
+  await ok('quota take api --key used')
+  const starts = (date: string) =>
+    new RegExp(`\nthe next month starts at ${date}T00:00:00.09:00, and later ones on day 10\n$`)
+  t.match(await ok('quota key api used --anchor 10'), starts('2026-02-01'))
+  t.match(await ok('quota key api new --anchor 10'), starts('2026-02-10'))
+})
+
+t.test('--since warns if windows may have been dropped', async (t) => {
+  const { run } = await cluster(t)
+  t.equal((await run('quota usage api --since 28d')).err, '')
+  t.match((await run('quota usage api --since 29d')).err, /--since 29d may miss windows: .* 28 d \(per month\)\n$/)
+  t.match(await run('quota usage api --since 1d --previous'), { code: 2, err: /cannot be combined/ })
+})
+
+t.test('quota assignments lists plans and anchors, also those of a pruned quota', async (t) => {
+  const { ok, apply } = await cluster(t)
+  await ok('quota key api 007 --plan pro')
+  await ok('quota key api acme --anchor 5')
+  t.equal(await ok('quota assignments api'), 'PLAN  ANCHOR  KEY\npro   -       007\n-     5       acme\n')
+  t.equal(await ok('quota assignments api --csv'), `\ufeffkey,plan,anchor\r\n"'007","pro",\r\n"acme",,5\r\n`)
+  await apply(...PRUNE)
+  t.equal(
+    await ok('quota assignments api --json'),
+    '{"key":"007","plan":"pro","anchor":null}\n{"key":"acme","plan":null,"anchor":5}\n',
+  )
+})
+
+t.test('at format 5, the rates can be reset without erasing usage', async (t) => {
+  const { ok } = await cluster(t, { holdFormat: 5 })
+  await ok('quota take api --key acme --cost 10')
+  t.match(await ok('quota reset api acme --only rates'), /^reset the rates of acme; 90 of 100 left\n.* 1000 +0 +1000 /s)
+})
+
+t.test('a grant and a reset show the figures of one limit, and a grant that is too small warns', async (t) => {
+  const { run, ok, apply } = await cluster(t)
+  await apply(FILE.replaceAll('1000/d', '600/30d'))
+  await ok('quota take api --key acme --cost 400 --plan pro')
+  t.match(await run('quota grant api acme 20 --under-plan pro'), {
+    out: /^granted 20 to acme; 200 of 600 left\n/,
+    err: '',
+  })
+  t.match(await run('quota grant api acme 30'), { err: /the key is 250 tokens over its allowance per month/ })
+  await ok('quota reset api acme --only rates')
+  t.match(await ok('quota grant api acme 500'), /^granted 500 to acme; 250 of 650 left\n/)
+  await ok('quota key api acme --plan pro')
+  t.match(await ok('quota reset api acme --only month'), /^reset the allowance per month of acme; 1450 of 1450 left\n/)
+})

@@ -1,0 +1,131 @@
+/** The outcomes that `leasehold run` reports, with real processes. Retries are tested in attempts.long.ts. */
+
+import { closeSync, copyFileSync, openSync } from 'node:fs'
+import { join } from 'node:path'
+import t from '#tap'
+import { inProcess, MAIN, type Server, scratch, serving } from '../../../support/process.js'
+import { waitFor } from '../../../support/until.js'
+import { Runs } from '../support/runs.js'
+
+let server: Server
+// The tests mostly wait for processes to start.
+t.jobs = 4
+t.before(async () => {
+  server = await serving(t, join(scratch(t), 'data'))
+})
+const runs = new Runs(() => server)
+
+const SLEEP = 'echo ready; exec sleep 600'
+const LOOP = 'echo ready; while :; do sleep 0.05; done'
+const KEPT = ['--at-least', '30m']
+const failedWith = (error: string) => ({ status: 'failing', lastError: { error: new RegExp(`^${error}$`) } })
+
+async function signaled(name: string, flags: string[], script: string, signal: NodeJS.Signals, on = runs) {
+  const running = on.start(name, flags, 'sh', '-c', script)
+  await running.waitForOutput('ready')
+  running.child.kill(signal)
+  // The watchdog shares stderr, so this also waits for the watchdog to exit.
+  return running.done
+}
+
+async function isKept(name: string, on = runs): Promise<boolean> {
+  const { remainingMs = 0 } = (await on.lease(name)) ?? {}
+  return remainingMs > 1_500_000 && remainingMs <= 1_800_000
+}
+
+t.test('the exit status is recorded', async (t) => {
+  t.match(await runs.start('status', ['--holder', 'a'], 'sh', '-c', 'exit 3').done, { code: 3, err: /^$/ })
+  t.match(await runs.job('status'), { status: 'failing', failures: 1, lastError: { error: 'exit 3', holder: 'a' } })
+  await runs.start('status', [], 'sh', '-c', 'kill -KILL $$').done
+  t.match(await runs.job('status'), { ...failedWith('signal SIGKILL'), failures: 2 })
+  await runs.start('status', ['--expect-every', '25h'], 'true').done
+  t.match(await runs.job('status'), { status: 'ok', failures: 0, lastSuccess: String, expectEveryMs: 90_000_000 })
+})
+
+t.test('a run that waited, or that shares the lease, is recorded', async (t) => {
+  await inProcess(['lease', 'acquire', 'queued', '--ttl', '1h', '--url', server.url])
+  const waiting = runs.start('queued', ['--wait', '1h'], 'sh', '-c', 'exit 4')
+  await waitFor('run is waiting', async () => (await runs.lease('queued'))?.waiters === 1)
+  await inProcess(['lease', 'revoke', 'queued', '--url', server.url])
+  await waiting.done
+  t.match(await runs.job('queued'), failedWith('exit 4'))
+  await inProcess(['lease', 'acquire', 'shared', '--slots', '2', '--ttl', '1h', '--url', server.url])
+  await runs.start('shared', ['--slots', '2'], 'sh', '-c', 'exit 5').done
+  t.match(await runs.job('shared'), { status: 'failing', lastError: { error: 'exit 5', slot: 1 } })
+})
+
+t.test('a command that cannot be started under the lease has failed', async (t) => {
+  const busy = join(scratch(t), 'busy')
+  copyFileSync('/bin/true', busy)
+  const writing = openSync(busy, 'r+')
+  t.equal((await runs.start('busy', [], busy).done).code, 126)
+  closeSync(writing)
+  t.match(await runs.job('busy'), failedWith('command not executable'))
+})
+
+t.test('a signal to run fails a scheduled job, but not a daemon', async (t) => {
+  const graceful = `trap 'exit 0' TERM; ${LOOP}`
+  for (const script of [SLEEP, graceful]) await signaled('daemon', [], script, 'SIGTERM')
+  t.match(await runs.job('daemon'), { status: 'ok', failures: 0, lastSuccess: null, lastError: null })
+  t.equal((await signaled('cut', KEPT, SLEEP, 'SIGTERM')).signal, 'SIGTERM')
+  t.match(await runs.job('cut'), failedWith('signal SIGTERM'))
+  t.equal((await signaled('graceful', KEPT, graceful, 'SIGTERM')).code, 0)
+  t.match(await runs.job('graceful'), failedWith('interrupted by SIGTERM'))
+  await signaled('reloaded', [], `trap 'exit 9' HUP; ${LOOP}`, 'SIGHUP')
+  t.match(await runs.job('reloaded'), failedWith('exit 9'), 'a reload does not hide a crash')
+})
+
+t.test('the watchdog reports a killed run as failed', async (t) => {
+  await signaled('killed', [], SLEEP, 'SIGKILL')
+  t.match(await runs.job('killed'), failedWith('run killed'))
+  t.equal(await runs.lease('killed'), null)
+  await signaled('killed-kept', KEPT, SLEEP, 'SIGKILL')
+  t.match(await runs.job('killed-kept'), failedWith('run killed'))
+  t.ok(await isKept('killed-kept'))
+})
+
+t.test('a command that releases the lease itself still has an outcome', async (t) => {
+  // The second one outlasts a renewal, from which `run` learns of the release.
+  for (const [name, seconds] of Object.entries({ unnoticed: 0, noticed: 3 })) {
+    const script = `"$@" lease release ${name}; sleep ${seconds}; exit 7`
+    const { code } = await runs.start(name, [], 'sh', '-c', script, 'sh', process.execPath, MAIN).done
+    t.match([code, await runs.job(name)], [7, failedWith('exit 7')], name)
+  }
+})
+
+t.test('the expiry of a kept lease is no failure', async (t) => {
+  await runs.start('kept', ['--at-least', '3s'], 'true').done
+  await waitFor('the lease has expired', async () => (await runs.lease('kept')) === null)
+  t.match(await runs.job('kept'), { status: 'ok', lastSuccess: String, lastError: null })
+  t.notOk((await runs.history('kept')).some(({ type }) => type === 'transferred'))
+})
+
+t.test('--skip-held is silent after a failed run', async (t) => {
+  await runs.start('skipped', KEPT, 'false').done
+  const { code, out, err } = await runs.start('skipped', [...KEPT, '--skip-held'], 'echo', 'ran').done
+  t.strictSame([code, out, err], [0, '', ''])
+})
+
+t.test('the command gets the client name only if one was given', async (t) => {
+  const print = ['sh', '-c', 'echo "<$LEASEHOLD_CLIENT>"']
+  t.equal((await runs.start('client', ['--client', 'cron'], ...print).done).out, '<cron>\n')
+  t.equal((await runs.start('client', [], ...print).done).out, '<>\n')
+})
+
+for (const format of [5, 6])
+  t.test(`at format ${format}, run works without records`, async (t) => {
+    const held = await serving(t, join(scratch(t), 'data'), ['--hold-format', String(format)])
+    const old = new Runs(() => held)
+    for (const ttl of ['1s', '1h']) {
+      const { code, err } = await old.start(`kept-${ttl}`, ['--ttl', ttl, ...KEPT], 'sh', '-c', 'exit 3').done
+      t.strictSame([code, err, await isKept(`kept-${ttl}`, old)], [3, '', true], ttl)
+    }
+    const isTransferred = (await old.history('kept-1h')).some(({ type }) => type === 'transferred')
+    t.equal(isTransferred, format < 6)
+    await signaled('killed', [], SLEEP, 'SIGKILL', old)
+    t.equal(await old.lease('killed'), null)
+    const expected = await old.start('expected', ['--expect-every', '1h'], 'true').done
+    t.match(expected, { code: 0, err: /--expect-every has no effect/ })
+    const repeated = await old.start('repeated', [...KEPT, '--attempts', '2'], 'echo', 'ran').done
+    t.match(repeated, { code: 75, out: /^$/, err: /upgrad/ })
+  })

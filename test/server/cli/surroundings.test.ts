@@ -1,0 +1,43 @@
+/** The CLI with a member whose clock or version differs from its own, and when daylight saving time changes. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { parseTime } from '#server/cli/framework/value-parsers.js'
+import t, { type Test } from '#tap'
+import { inProcess } from '../../support/process.js'
+import { ignoreStalls } from '../../support/stalls.js'
+
+async function member(t: Test, status: number, body: object): Promise<string> {
+  ignoreStalls(t)
+  const headers = { 'content-type': 'application/json', date: 'Wed, 01 Jan 2020 00:00:42 GMT' }
+  const server = createServer((_, response) => response.writeHead(status, headers).end(JSON.stringify(body)))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => void server.close())
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+const times = { heldSince: '2020-01-01T00:00:00Z', waitingSince: '2020-01-01T00:00:30Z' }
+const lease = { name: 'a', holder: 'h', token: 1, ttlMs: 9_000, remainingMs: 1_000, waiters: 1, ...times }
+const run = (line: string, ...urls: string[]) => inProcess(line.split(' '), { LEASEHOLD_URL: urls.join() })
+
+t.test("ages are measured by the member's clock", async (t) => {
+  t.match((await run('lease list', await member(t, 200, { leases: [lease], next: null }))).out, / 42 s +12 s\n$/)
+  t.match((await run('lease get a', await member(t, 200, lease))).out, /\(42 s ago\)\n(.*\n)*.*\(12 s ago\)\n/)
+  const waiters = [{ holder: 'w', priority: 0, slots: 1, connected: true, ...times }]
+  t.match((await run('lease waiters a', await member(t, 200, { waiters, count: 1 }))).out, /Z +12 s /)
+})
+
+t.test('a search skips a member that is too old for it', async (t) => {
+  const older = await member(t, 400, { code: 'INVALID_ARGUMENT', detail: 'unknown query parameter: "waiting"' })
+  const newer = await member(t, 200, { leases: [lease], next: null })
+  t.match(await run('lease list --waiting', older, newer), { code: 0, out: /\na +h /, err: /^$/ })
+  t.match(await run('lease list --waiting', older), { code: 1, err: /"waiting"; the member is too old/ })
+})
+
+t.test('a time of day is its latest occurrence, also if the clock repeats or skips it', async (t) => {
+  process.env.TZ = 'America/Los_Angeles'
+  const parsed = (text: string, now: string) => new Date(parseTime(text, Date.parse(now))).toISOString()
+  t.equal(parsed('01:30', '2019-11-03T09:40:00Z'), '2019-11-03T09:30:00.000Z')
+  t.equal(parsed('01:30', '2019-11-03T09:10:00Z'), '2019-11-03T08:30:00.000Z')
+  t.equal(parsed('02:30', '2019-03-10T10:10:00Z'), '2019-03-09T10:30:00.000Z')
+})

@@ -1,0 +1,162 @@
+/** The state's size estimate covers its real heap use, both after applying and after loading, and is not far above. */
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { decodeCommands, encodeCommands, LIMITS, pack, SUBSCRIPTION_FORMAT, unpack } from '@leasehold/protocol'
+import { Machine } from '@leasehold/server/machine'
+import t from '#tap'
+import { tokenOf } from '../../support/replies.js'
+import { GROWTH, type Growth, quotaSet, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
+import { AllowanceFixture, adjust, MONTH_MS, setAnchor, subscribe, take } from './allowances/fixture.js'
+import { acquire, Driver, release } from './driver.js'
+
+setFlagsFromString('--expose-gc')
+const gc = runInNewContext('gc') as () => void
+const BYTES = 8 * 1_048_576
+const COMMANDS_MAX = 80_000
+
+function heapBytes(): number {
+  gc()
+  gc()
+  return process.memoryUsage().heapUsed
+}
+
+function filled({ setup = [], command }: Growth): Machine {
+  const driver = new Driver({ poolsMax: COMMANDS_MAX, rolesMax: COMMANDS_MAX, accessKeysMax: COMMANDS_MAX })
+  const { machine } = driver
+  driver.at(10_000, ...setup)
+  driver.at(20_000)
+  for (let n = 0; n < COMMANDS_MAX && machine.stateBytes < BYTES; n += 100) {
+    // Encode and decode, so that every string is a separate copy, as in a server.
+    driver.at(20_000, ...decodeCommands(encodeCommands(Array.from({ length: 100 }, (_, at) => command(n + at)))))
+    for (const table of machine.tables) for (const { row } of table.takeChanges()) table.encode(row)
+  }
+  return machine
+}
+
+function loaded(from: Machine): Machine {
+  const machine = new Machine()
+  for (const [at, table] of from.tables.entries()) {
+    for (const [key, row] of table.rows()) {
+      const bytes = pack(table.encode(row))
+      machine.tables[at]!.load(
+        Buffer.from(key).toString(),
+        unpack(bytes, 0, bytes.length, { depthMax: 4, itemsMax: 65_536 }),
+        1,
+      )
+    }
+  }
+  machine.buildIndexes()
+  return machine
+}
+
+const LONG = { ttlMs: 3_600_000, waitMs: 3_600_000 }
+const targets = Array.from({ length: 200 }, (_, n) => `target-${n}`)
+
+/** The shapes whose indexes are largest. */
+const INDEXED: Readonly<Record<string, Growth>> = {
+  'waiters with their own queue and principal': { command: (n) => acquire(`l${n >> 1}`, `h${n}`, LONG) },
+  'waiters with their own groups': {
+    command: (n) => acquire(`l${n % 10}`, `h${n}`, { ...LONG, groups: `group:${n}`.padEnd(200, 'x') }),
+  },
+  'quotas with one child': { command: (n) => quotaSet(`q${n}`, n % 4 === 0 ? {} : { parent: `q${n - 1}` }) },
+  'quotas with mapped keys': {
+    setup: targets.map((name) => quotaSet(name)),
+    command: (n) => quotaSet(`q${n}`, { perKey: true, keys: targets.map((name) => [name, name]) }),
+  },
+}
+
+const machines: Machine[] = []
+for (const [what, growth] of Object.entries({ ...GROWTH, ...SEMAPHORES, ...INDEXED, tombstones: TOMBSTONES })) {
+  t.test(what, async (t) => {
+    machines.length = 0
+    const ratios = [() => filled(growth), () => loaded(machines[0]!)].map((make) => {
+      const before = heapBytes()
+      machines.push(make())
+      return (heapBytes() - before) / machines.at(-1)!.stateBytes
+    })
+    t.ok(machines[0]!.stateBytes >= BYTES, 'the commands grew the state')
+    t.equal(machines[1]!.stateBytes, machines[0]!.stateBytes, 'a restart arrives at the same estimate')
+    const worst = Math.max(...ratios)
+    t.ok(worst <= 1.05 && worst >= 0.25, `heap per estimated byte: ${ratios.map((ratio) => ratio.toFixed(2))}`)
+  })
+}
+
+function withUsage(keyLength: number, tokens: number): Machine {
+  const f = new AllowanceFixture()
+  for (let month = 0; month < 2; month++, f.pass(MONTH_MS - 1)) {
+    f.pass(1)
+    for (let n = 0; n < 40_000; n += 100) {
+      const keys = Array.from({ length: 100 }, (_, at) => String(((n + at) * 7_919) % 40_000).padEnd(keyLength, 'x'))
+      const items = keys.map((key) => f.item(key, tokens))
+      const grants = tokens > 1 ? items.map((item) => adjust('grant', item)) : []
+      f.at(f.nowMs, ...decodeCommands(encodeCommands([...grants, ...items.map((item) => take([item]))])))
+      for (const table of f.machine.tables) table.takeChanges()
+    }
+  }
+  return f.machine
+}
+
+function withSubscriptions(): Machine {
+  const f = new AllowanceFixture({}, ['n1'], SUBSCRIPTION_FORMAT)
+  for (let n = 0; n < 10_000; n++) {
+    const item = f.item(String(n).padEnd(36, 'x'))
+    const payments = [1, 2, 3].map((id) => subscribe(item, 2 ** 52 + id))
+    // The anchor is not part of the usage.
+    f.at(f.nowMs, take([item]), ...payments, setAnchor('q', item.key, null))
+    for (const table of f.machine.tables) table.takeChanges()
+  }
+  return f.machine
+}
+
+const OUTCOME_RECORDS = 4_000
+
+/** Windows whose attempts have all failed, each under another holder, with the longest names and errors. */
+function withLargestOutcomes(): Machine {
+  const driver = new Driver({ tombstonesMax: 512, tombstonesPerRow: 256 })
+  const { machine } = driver
+  const long = (text: string, bytes: number = LIMITS.nameBytesMax) => text.padEnd(bytes, 'x')
+  // One character beyond Latin-1 doubles the size of a string.
+  const error = long('€', LIMITS.errorBytesMax - 2)
+  const failure = { runs: 1, failures: 1, error, message: long('€', LIMITS.errorMessageBytesMax - 2) }
+  const options = { record: 'job', attempts: 5, principal: 'p' } as const
+  for (let first = 0, nowMs = 10_000; first < OUTCOME_RECORDS; first += 1_000) {
+    const names = Array.from({ length: 1_000 }, (_, at) => long(`${first + at}`))
+    for (let attempt = 0; attempt < options.attempts; attempt++, nowMs += 10_000) {
+      const acquires = names.map((name, at) => acquire(name, long(`${first + at}/${attempt}`), options))
+      const { replies } = driver.at(nowMs, ...decodeCommands(encodeCommands(acquires)))
+      const releases = names.map((name, at) => ({ ...release(name, tokenOf(replies[at]!)), ...failure }))
+      driver.at(nowMs, ...decodeCommands(encodeCommands(releases)))
+      for (const table of machine.tables) table.takeChanges()
+    }
+  }
+  return machine
+}
+
+t.test('a full table of outcome records, which has no estimate, fits 80 MiB', async (t) => {
+  machines.length = 0
+  for (const make of [withLargestOutcomes, () => loaded(machines[0]!)]) {
+    const before = heapBytes()
+    machines.push(make())
+    const usedMiB = ((heapBytes() - before) / 2 ** 20) * (LIMITS.outcomeRecordsMax / OUTCOME_RECORDS)
+    t.equal(machines.at(-1)!.outcomeRecordCount, OUTCOME_RECORDS)
+    t.ok(usedMiB < 80, `${usedMiB.toFixed(1)} MiB`)
+  }
+})
+
+// The large amounts come last, because V8 boxes the numbers of all later counters too.
+for (const [what, fill] of [
+  ['usage of UUIDs', () => withUsage(36, 1)],
+  ['subscriptions', withSubscriptions],
+  ['large usage and grants', () => withUsage(17, 2 ** 40)],
+] as const) {
+  t.test(what, async (t) => {
+    machines.length = 0
+    for (const make of [fill, () => loaded(machines[0]!)]) {
+      const before = heapBytes()
+      machines.push(make())
+      const { keys, bytes } = machines.at(-1)!.usageSize
+      const used = heapBytes() - before
+      t.ok(used <= 1.05 * bytes && used >= 0.5 * bytes, `bytes per key: ${used / keys}, estimated ${bytes / keys}`)
+    }
+  })
+}

@@ -1,9 +1,0 @@
-/** Fresh seeds of the simulated quarter, on both engines. */
-import { consecutiveSeeds } from '../../support/seed.js'
-import { ENGINE_NAMES } from '../engines/engine.js'
-import { testSeeds } from '../test-seeds.js'
-
-const SEEDS = 20
-
-for (const engine of ENGINE_NAMES)
-  testSeeds({ engine, scenario: 'quarter', seeds: consecutiveSeeds(SEEDS), twice: 1, exhaustive: true })

@@ -1,0 +1,103 @@
+/** Mutants of authentication and authorization. */
+import type { Mutant } from './mutant.js'
+
+export const accessMutants: readonly Mutant[] = [
+  {
+    name: 'access: the backup route requires no permission',
+    violates: 'a route is closed to principals that lack its permission',
+    find: "ignoresAccept: true, needs: 'cluster:operate'",
+    replace: "ignoresAccept: true, needs: 'principal'",
+    tests: ['test/server/api/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: a session operation requires no permission',
+    violates: 'every session operation requires its verb',
+    find: "reply: DRAWN, permissions: ['quota:take']",
+    replace: 'reply: DRAWN, permissions: null',
+    tests: ['test/server/api/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: permissions are cached after a role changes',
+    violates: 'a request is authorized against the current role',
+    find: 'if (access.version === this.#accessVersion &&',
+    replace: 'if (this.#accessVersion !== null &&',
+    tests: ['test/server/api/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: an API key hash is compared by prefix',
+    violates: 'only the whole API key authenticates',
+    find: "Buffer.from(stored.hash, 'hex'), Buffer.from(hash, 'hex')",
+    replace: "Buffer.from(stored.hash.slice(0, 32), 'hex'), Buffer.from(hash.slice(0, 32), 'hex')",
+    tests: ['test/server/api/access/keys.test.ts'],
+  },
+  {
+    name: 'access: a key expires only by the local clock',
+    violates: 'a clock that is set back does not revive an expired key',
+    find: 'expired === true || wallMs >= expiresMs',
+    replace: 'wallMs >= expiresMs',
+    tests: ['test/server/api/access/cluster.long.ts'],
+  },
+  {
+    name: 'access: a key that expires prevents a lockout',
+    violates: 'some key can always manage access',
+    find: 'key.expiresMs === undefined && key !== except',
+    replace: 'key !== except',
+    tests: ['test/server/machine/access.test.ts'],
+  },
+  {
+    name: 'access: a rejected credential is logged',
+    violates: 'secrets never appear in the log',
+    find: 'this.#failures.count(caller.address, error.message)',
+    replace: 'this.#failures.count(caller.address, error.message + credential)',
+    tests: ['test/server/api/access/keys.test.ts'],
+  },
+  {
+    name: 'access: a session outlives its revoked key',
+    violates: 'revoking a key closes its sessions within a second',
+    find: 'for (const session of this.#open) session.reauthorize()',
+    replace: '',
+    tests: ['test/server/api/access/cluster.long.ts'],
+  },
+  {
+    name: 'access: commands forwarded by a lagging member skip authentication',
+    violates: 'commands admitted by a member that has not seen authentication enabled are not executed',
+    find: 'sent?.authEnabled === false &&',
+    replace: 'sent?.authEnabled === false && from === member &&',
+    tests: ['test/server/api/access/cluster.long.ts'],
+  },
+  {
+    name: 'access: a JWT for another audience is accepted',
+    violates: 'a JWT needs the right issuer, audience, time and signature',
+    find: 'if (!this.isAudienceOf(payload))',
+    replace: "if (!this.isAudienceOf(payload) && payload.aud !== 'another')",
+    tests: ['test/server/api/access/identities.test.ts'],
+  },
+  {
+    name: 'access: the fetch token follows a redirect to another origin',
+    violates: 'the fetch token goes only to the configured origin',
+    find: 'url.origin === fetch.configured.origin ?',
+    replace: 'url.hostname === fetch.configured.hostname ?',
+    tests: ['test/server/api/access/issuers.test.ts'],
+  },
+  {
+    name: 'access: an earlier fetch replaces the stored issuer keys',
+    violates: 'a key that its issuer withdrew does not come back',
+    find: 'copy.afterRefresh = keySet.refreshes',
+    replace: '',
+    tests: ['test/server/api/access/stored-keys.test.ts'],
+  },
+  {
+    name: 'access: rights are cached by principal alone',
+    violates: 'two JWTs of one subject have the roles of their own groups',
+    find: 'let rights = this.#rights.get(key)',
+    replace: 'let rights = this.#rights.get(principal)',
+    tests: ['test/server/api/access/issuers.test.ts'],
+  },
+  {
+    name: 'access: a watch delivers every event',
+    violates: 'a watch delivers only what the principal may currently read',
+    find: 'if (this.mayReadEvent(event)) return true',
+    replace: 'if (this.#invalidReason === null) return true',
+    tests: ['test/server/api/access/names.test.ts'],
+  },
+]

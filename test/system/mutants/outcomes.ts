@@ -1,0 +1,49 @@
+/** Mutants of outcome records: what is counted, who may repeat a job, and which records stay. */
+import type { Mutant } from './mutant.js'
+
+const PROPERTY = ['test/server/machine/outcomes/property.test.ts']
+
+export const outcomeMutants: readonly Mutant[] = [
+  {
+    name: 'outcomes: a reordered report is applied',
+    violates: 'a run or round is counted once, however often it is reported',
+    find: 'record.token !== token || runs <= record.runs',
+    replace: 'record.token !== token || runs === record.runs',
+    tests: ['test/server/machine/outcomes/runs.test.ts'],
+  },
+  {
+    name: 'outcomes: a job that has reported fails by expiring',
+    violates: 'only an expiry without a reported outcome is a failure',
+    find: "if (record.kind !== 'job' || record.runs === 0)",
+    replace: 'if (record.runs >= 0)',
+    tests: PROPERTY,
+  },
+  {
+    name: 'outcomes: a window that has succeeded is retried',
+    violates: 'no run starts in a window whose success was recorded',
+    find: "if (window?.state !== 'retrying' || (named",
+    replace: "if (window === null || window.state === 'running' || window.state === 'failed' || (named",
+    tests: PROPERTY,
+  },
+  {
+    name: 'outcomes: a window has one attempt too many',
+    violates: 'a window has at most `attempts` runs',
+    find: 'window.attempts >= window.attemptsMax',
+    replace: 'window.attempts > window.attemptsMax',
+    tests: PROPERTY,
+  },
+  {
+    name: 'outcomes: a waiter opens another window',
+    violates: 'an acquire that names a window never opens one',
+    find: 'current === undefined && c.window === undefined',
+    replace: 'current === undefined',
+    tests: PROPERTY,
+  },
+  {
+    name: 'outcomes: an open window is evicted',
+    violates: 'a record is never evicted or swept while its window is open',
+    find: '(window !== null && keptToken > 0)',
+    replace: '(window !== null && keptToken < 0)',
+    tests: PROPERTY,
+  },
+]

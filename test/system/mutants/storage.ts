@@ -1,0 +1,103 @@
+/** Mutants of storage: durability, corruption detection, snapshots and restore. */
+import type { Mutant } from './mutant.js'
+
+export const storageMutants: readonly Mutant[] = [
+  {
+    name: 'storage: a vote is not synced',
+    violates: 'the sidecar file is synced when the term or vote changes',
+    find: 'const syncSidecar = this.#hardStateChanged',
+    replace: 'const syncSidecar = this.#hardStateChanged && this.#failed',
+    tests: ['test/server/storage/crash.test.ts'],
+  },
+  {
+    name: 'storage: batches are not synced',
+    violates: 'every reply follows a sync that began after its request',
+    find: 'const WRITE = { sync: true } as const',
+    replace: 'const WRITE = { sync: false } as const',
+    tests: ['test/system/strace/syncs.long.ts'],
+  },
+  {
+    name: 'storage: a failed write is acknowledged',
+    violates: 'a failed write is fatal and never completes',
+    find: 'this.#inFlight.then(finish, (error: Error) => this.#fail(error))',
+    replace: 'this.#inFlight.then(finish, finish)',
+    tests: ['test/server/storage/crash.test.ts'],
+  },
+  {
+    name: 'storage: a replaced entry counts as durable',
+    violates: 'an entry replaced during a flush is not read back until its replacement is durable',
+    find: 'this.#durable = Math.min(last, this.#lastUnchanged)',
+    replace: 'this.#durable = last',
+    tests: ['test/server/storage/store.test.ts'],
+  },
+  {
+    name: 'storage: row checksums are not verified',
+    violates: 'a corrupt row is never sent to another member',
+    find: 'getU32(value, 0) !== checksum >>> 0',
+    replace: 'getU32(value, 0) === -1',
+    tests: ['test/server/storage/snapshot/snapshot.test.ts'],
+  },
+  {
+    name: 'storage: the state digest is not verified',
+    violates: 'a missing or stale row is never served',
+    find: '!state.digest.matches(superblock.checkpoint)',
+    replace: 'state.digest.rows < 0',
+    tests: ['test/server/storage/crash.test.ts'],
+  },
+  {
+    name: 'storage: a lost tail is not detected',
+    violates: 'a superblock older than the sidecar file means that writes were lost',
+    find: 'if (sidecar.flush > superblock.flush) {',
+    replace: 'if (sidecar.flush > superblock.flush + 1_000_000) {',
+    tests: ['test/server/storage/crash.test.ts'],
+  },
+  {
+    name: 'storage: a missing history segment is skipped',
+    violates: 'a page of history never omits events silently',
+    find: 'head.first !== next) {',
+    replace: 'head.first < next) {',
+    tests: ['test/server/storage/history.test.ts'],
+  },
+  {
+    name: 'storage: a replay may produce a different history',
+    violates: 'a replay must reproduce the stored events',
+    find: 'if (this.#chain.head !== target.hash) {',
+    replace: 'if (this.#chain.head === "") {',
+    tests: ['test/server/storage/store.test.ts'],
+  },
+  {
+    name: 'storage: a corrupt LevelDB table is opened',
+    violates: 'a flipped byte is either recovered exactly or rejected, on every start',
+    find: 'if (options.salvage !== true) await verifyTables(path)',
+    replace: 'if (options.salvage === false) await verifyTables(path)',
+    tests: ['test/server/storage/leveldb/tables.test.ts', 'test/server/storage/damage.soak.ts'],
+  },
+  {
+    name: 'storage: a snapshot is installed without its superblock',
+    violates: 'a crash leaves either the whole old state or the whole new one',
+    find: 'this.#putSuperblock(batch, live, superblock)\nthis.#inFlight',
+    replace: 'this.#putSuperblock(batch, old.flush < 0 ? live : this.#rows.live, superblock)\nthis.#inFlight',
+    tests: ['test/server/storage/snapshot/crash.test.ts', 'test/server/storage/snapshot/snapshot.test.ts'],
+  },
+  {
+    name: 'storage: snapshot chunk checksums are not verified',
+    violates: 'a corrupt chunk is rejected on arrival',
+    find: 'if (getU32(chunk, 0) !== crc32c(chunk, 4) >>> 0) throw',
+    replace: 'if (getU32(chunk, 0) === -1) throw',
+    tests: ['test/server/storage/snapshot/snapshot.test.ts'],
+  },
+  {
+    name: 'storage: fencing tokens repeat after a restore',
+    violates: 'a restored cluster issues fencing tokens above all earlier ones',
+    find: 'nextTokenFloor(Math.max(position.token, floors.token), options.wallMs)',
+    replace: 'Math.max(position.token, floors.token, 0 * nextTokenFloor(1, options.wallMs))',
+    tests: ['test/server/storage/restore/restore.test.ts'],
+  },
+  {
+    name: 'storage: an interrupted restore is served',
+    violates: 'an unfinished data directory is never served',
+    find: "if (identity.state === 'unfinished') {",
+    replace: "if (identity.state === 'unfinished' && names.length === 0) {",
+    tests: ['test/server/storage/restore/restore.test.ts'],
+  },
+]

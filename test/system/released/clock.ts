@@ -1,0 +1,56 @@
+/** Sets the date of servers, so that no window ends and no API key expires because of the day that a test runs. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Test } from 'tap'
+import { freePorts } from '#bench/system/ports.js'
+import { realClock } from '#server/member/clock.js'
+import type { ServerConfig } from '#server/member/server.js'
+import { AccessFixture } from '../../server/api/access/fixture.js'
+import { waitFor } from '../../support/until.js'
+
+const PRELOAD = new URL('../chaos/wall-clock.child.js', import.meta.url)
+
+/** The environment of processes whose wall clock shows `dateMs` now, and runs on. It needs a file in `folder`. */
+export function clockAt(dateMs: number, folder: string): Record<string, string> {
+  const file = join(folder, 'clock')
+  writeFileSync(file, String(dateMs - Date.now()))
+  return { NODE_OPTIONS: `--import=${PRELOAD}`, CHAOS_CLOCK_FILE: file }
+}
+
+/** Starts a server in this process, which costs far less than a new one. Until `t` ends, all such servers have its date. */
+export async function servingAt(t: Test, dateMs: number, config: Partial<ServerConfig> = {}): Promise<AccessFixture> {
+  // The fixture restores the clock.
+  const server = new AccessFixture(t)
+  const shiftMs = dateMs - Date.now()
+  realClock.wallMs = () => Date.now() + shiftMs
+  await server.start(config)
+  return server
+}
+
+/** The same for a cluster, with a directory for each member's name. Resolves once all are ready. */
+export async function membersServingAt(
+  t: Test,
+  dateMs: number,
+  directories: Readonly<Record<string, string>>,
+  config: Partial<ServerConfig> = {},
+): Promise<AccessFixture[]> {
+  const names = Object.keys(directories)
+  const peers = (await freePorts(names.length)).map((port, at) => ({
+    member: names[at]!,
+    address: { host: '127.0.0.1', port },
+  }))
+  const cluster = config.etcd === undefined ? peers : []
+  const members = await Promise.all(
+    peers.map(({ member, address }) => {
+      const peering = { cluster, listen: address, advertised: `${address.host}:${address.port}` }
+      return servingAt(t, dateMs, { memberId: member, dataPath: directories[member]!, peering, ...config })
+    }),
+  )
+  for (const member of members)
+    await waitFor('the member is ready', async () => (await member.request(null, 'GET /readyz')).status === 200)
+  return members
+}
+
+/** Starts a server at which no day, week or month ends for hours. */
+export const servingAtMidMonth = (t: Test, config: Partial<ServerConfig> = {}): Promise<AccessFixture> =>
+  servingAt(t, Date.parse('2026-12-16T08:00:00Z') + Math.round(performance.now()), config)

@@ -1,0 +1,147 @@
+/** The directories and backups that a release wrote (write.ts) open intact, and the windows of its allowances still end. */
+import { join } from 'node:path'
+import { FORMATS } from '@leasehold/protocol'
+import t from '#tap'
+import { inProcess, scratch } from '../../support/process.js'
+import { membersServingAt, servingAt } from './clock.js'
+import { METERED, monthlyUsage, take } from './format5-workload.js'
+import { assertBackoffsRemain, assertSubscriptionsRenew } from './format7-checks.js'
+import { jobPath } from './format7-outcomes.js'
+import {
+  assertIntact,
+  assertOpens,
+  assertSameFormat7State,
+  assertSameState,
+  assertUsable,
+  DECEMBER_USAGE,
+  ReleasedData,
+  UNUSED_KEYS,
+} from './released-data.js'
+import { RELEASES } from './releases.js'
+import { type Body, DAY_MS, request, untilFormat } from './workload.js'
+
+const NAMES = ['n1', 'n2', 'n3']
+
+for (const { version, format } of RELEASES) {
+  const released = new ReleasedData(format)
+  const { seen, backup } = released
+
+  t.test(`${version}: a server that was stopped`, (t) => assertOpens(t, format, 'stopped'))
+  // data.test.ts has the newest release.
+  if (version !== RELEASES.at(-1)!.version)
+    t.test(`${version}: a server that was killed`, (t) => assertOpens(t, format, 'killed'))
+
+  t.test(`${version}: three members that were killed together restart at new addresses`, async (t) => {
+    const [first, ...others] = await membersServingAt(t, released.dateMs(), released.unpackMembers(t, NAMES))
+    for (const { url } of others) await assertSameState(t, url, seen.members)
+    await assertIntact(t, first!.url, format, seen.members)
+    await assertUsable(t, first!.url, format, seen.members)
+  })
+
+  t.test(`${version}: a restored backup`, async (t) => {
+    const dataPath = join(scratch(t), 'data')
+    const dateMs = released.dateMs()
+    const date = t.capture(Date, 'now', () => dateMs)
+    const restored = await inProcess(['restore', backup, '--data', dataPath]).finally(date.restore)
+    t.equal(restored.code, 0, restored.err)
+    const { url } = await servingAt(t, released.dateMs(), { dataPath })
+    const { clusterId } = await request(url, 'GET', '/v1/cluster')
+    const events = seen.stopped.events.map((event) => ({ ...event, cursor: `${clusterId}.${event.seq}` }))
+    await assertIntact(t, url, format, { ...seen.stopped, events, remaining: UNUSED_KEYS })
+    if (format >= 4) return
+
+    t.match(restored.out, /taken after its last history event/)
+    const verify = ['backup', '--verify', backup]
+    const out = new RegExp(`format +${format}\n.*\ntaken +after its last history event`)
+    t.match(await inProcess(verify), { code: 0, out })
+    t.match(await inProcess([...verify, '--record', '--url', url]), { code: 1, err: /before 0.3.0 cannot be recorded/ })
+  })
+
+  if (format < 5) continue
+  t.test(`${version}: a server that starts in the next month can still invoice the last one`, async (t) => {
+    const dataPath = released.unpack('killed', scratch(t))
+    const { url } = await servingAt(t, released.dateMs(35 * DAY_MS), { dataPath })
+    t.match(await take(url, 'acme', 1), { remaining: 4_999 }, 'the plan remains')
+    t.match(await take(url, 'globex', 1), { remaining: 99 }, 'the grant has expired')
+    t.same(await monthlyUsage(url, 'previous'), DECEMBER_USAGE)
+    if (format >= 7) await assertSubscriptionsRenew(t, url)
+  })
+
+  if (format < 7) continue
+  t.test(
+    `${version}: an upgrade without downtime keeps recent failures, and its rows open a month later`,
+    async (t) => {
+      const data = new ReleasedData(format)
+      const dataPath = data.unpack('stopped', scratch(t))
+      const startedMs = performance.now()
+      const server = await servingAt(t, data.dateMs(0), { dataPath })
+      await untilFormat(server.url, FORMATS.max)
+      await assertSameFormat7State(t, server.url, seen.stopped)
+      await assertBackoffsRemain(t, server.url, seen.stopped, startedMs)
+      await server.stop()
+
+      const { url } = await servingAt(t, data.dateMs(35 * DAY_MS), { dataPath })
+      await assertSubscriptionsRenew(t, url)
+      t.match(await request(url, 'GET', jobPath('jobs/expected')), { status: 'overdue' }, 'downtime counts')
+    },
+  )
+}
+
+t.test('windows and anchors from before format 6 keep their rules, and take part in the new features', async (t) => {
+  const released = new ReleasedData(5)
+  const dataPath = released.unpack('killed', scratch(t))
+  const run = async (
+    hold: { holdFormat?: number },
+    laterMs: number | undefined,
+    work: (url: string) => Promise<void>,
+  ) => {
+    const server = await servingAt(t, released.dateMs(laterMs), { dataPath, ...hold })
+    await untilFormat(server.url, hold.holdFormat ?? 6)
+    await work(server.url)
+    await server.stop()
+  }
+  const month = async (url: string, key: string, window = 'current') =>
+    ((await request(url, 'GET', `${METERED}/keys?per=month&window=${window}&key=${key}`)).usage as Body[])[0]!
+  const reserve = async (url: string, cost: number) => {
+    const { takenAtMs, estimate } = await request(url, 'POST', `${METERED}/take`, { key: 'acme', cost, estimate: true })
+    return { key: 'acme', reserved: cost, takenAtMs, estimate }
+  }
+  const settle = (url: string, reservation: Body, actual: number) =>
+    request(url, 'POST', `${METERED}/settle`, { ...reservation, actual }, `settle-${actual}`)
+  const amounts = (used: number, reserved = 0, cleared = 0, clearedReserved = 0) => ({
+    used,
+    reserved,
+    cleared,
+    clearedReserved,
+    billable: used - reserved + cleared - clearedReserved,
+  })
+
+  let old: Body = {}
+  await run({ holdFormat: 5 }, undefined, async (url) => {
+    await request(url, 'PUT', `${METERED}/keys/globex/anchor`, { anchor: 5 })
+    old = await reserve(url, 100)
+  })
+
+  await run({}, DAY_MS / 2, async (url) => {
+    t.strictSame((await month(url, 'acme', 'previous')).plans, [{ plan: 'pro', ...amounts(650) }])
+    const [first, second] = [await reserve(url, 40), await reserve(url, 7)]
+    await settle(url, first, 30)
+    t.match(await month(url, 'acme'), amounts(1_337, 7))
+    await request(url, 'POST', `${METERED}/keys/acme/reset`, undefined, 'after-the-upgrade')
+    await reserve(url, 20)
+    t.match(await month(url, 'acme'), amounts(20, 20, 1_337, 7))
+    await settle(url, second, 9)
+    await settle(url, old, 60)
+    t.strictSame((await month(url, 'acme')).plans, [{ plan: 'pro', ...amounts(20, 20, 1_299) }])
+    await request(url, 'PUT', `${METERED}/keys/initech/anchor`, { anchor: 5 })
+  })
+
+  await run({}, 32 * DAY_MS, async (url) => {
+    await request(url, 'DELETE', `${METERED}/keys/acme`)
+    const december = { plan: null, plans: [{ plan: null, ...amounts(20, 20, 1_299) }] }
+    t.hasStrict(await month(url, 'acme', 'previous'), december, "an old window reports today's plan")
+    for (const key of ['globex', 'initech']) await take(url, key, 1)
+    t.equal((await month(url, 'globex')).end, '2027-02-04T23:00:00.000Z', 'the half-period rule')
+    t.equal((await month(url, 'initech')).end, '2027-01-04T23:00:00.000Z', 'a new anchor')
+  })
+})

@@ -1,0 +1,25 @@
+/** The releases, and the files that each left in this folder (write.ts and write-interfaces.ts). */
+import { readFileSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+import { gunzipSync } from 'node:zlib'
+
+/** Oldest first. */
+export const RELEASES = [
+  { version: '0.1.0', format: 2 },
+  { version: '0.2.0', format: 3 },
+  { version: '0.3.0', format: 4 },
+  { version: '0.4.0', format: 5 },
+  { version: '0.5.0', format: 6 },
+  { version: '0.6.0', format: 7 },
+] as const
+
+export type Release = (typeof RELEASES)[number]
+
+export const releasesSince = (first: Release['version']): Release[] =>
+  RELEASES.slice(RELEASES.findIndex(({ version }) => version === first))
+
+export const releasedFile = (format: Release['format'], name: string): string =>
+  fileURLToPath(new URL(`../../../system/released/format${format}/${name}`, import.meta.url))
+
+export const releasedText = (format: Release['format'], name: string): string =>
+  gunzipSync(readFileSync(releasedFile(format, `${name}.gz`))).toString()

@@ -1,0 +1,175 @@
+/**
+ * Checks the etcd engine's safety properties after every transaction that the model of etcd commits. It relies on the
+ * keys and on which process wrote them, never on a member's view.
+ *
+ * - Terms increase, and a member leads a term only once, after it has written that term to `leader`.
+ * - Only the process that `leader` names appends, and each record continues the log.
+ * - An entry is in etcd before any member applies it.
+ * - The current snapshot and the log after it stay complete and unchanged.
+ */
+import type { PeerId } from '@leasehold/protocol'
+import type { Entry } from '@leasehold/server/machine'
+import type { KeyValue } from '@leasehold/server/ports'
+import type { LeaderValue, MemberValue, SnapshotValue } from '#server/log/external/control.js'
+import type { Keys } from '#server/log/external/index.js'
+import { countParts, decodeRecord } from '#server/log/external/records.js'
+import type { Commit, EtcdModel, ModelClient } from '../../../server/log/external/model/index.js'
+import type { EngineDeps } from '../engines/engine.js'
+import { fingerprintOf } from './committed-log.js'
+import type { ConsensusChecker } from './leadership.js'
+
+/** The current snapshot, the previous one, and one that is being written. */
+const SNAPSHOT_FOLDERS_MAX = 3
+
+type Deps = Pick<EngineDeps, 'scheduler' | 'trace' | 'invariants' | 'count'>
+
+interface Takeover extends LeaderValue {
+  readonly client: ModelClient | null
+}
+
+const parse = <T>(value: Uint8Array): T => JSON.parse(Buffer.from(value).toString()) as T
+
+export class EtcdKeysChecker implements ConsensusChecker {
+  /** The term in `leader`. The first entry of a cluster has term 1, and no leader. */
+  term = 1
+  readonly #deps: Deps
+  readonly #model: EtcdModel
+  readonly #keys: Keys
+  readonly #takeovers = new Map<number, Takeover>()
+  readonly #ledTerms = new Set<number>()
+  /** The fingerprint of each committed entry, from index 1. */
+  readonly #entries: string[] = []
+  /** The keys of the current snapshot and of the log after it, each with the index of the last entry in it. */
+  readonly #needed = new Map<string, number>()
+  readonly #registered = new Map<string, PeerId>()
+  readonly #unregistered = new Set<PeerId>()
+  #snapshotIndex = 0
+
+  constructor(deps: Deps, model: EtcdModel, keys: Keys) {
+    this.#deps = deps
+    this.#model = model
+    this.#keys = keys
+    model.committed = (commit, client) => {
+      try {
+        this.#onCommit(commit, client)
+      } catch (error) {
+        deps.invariants.fail(`revision ${commit.revision} in etcd cannot be read: ${error}`)
+      }
+    }
+  }
+
+  checkElection(peer: PeerId, term: number): void {
+    const { invariants } = this.#deps
+    const takeover = this.#takeovers.get(term)
+    invariants.check(takeover?.peer === peer, `${peer} leads term ${term} without a takeover in etcd`)
+    invariants.check(!this.#ledTerms.has(term), `${peer} leads term ${term} a second time`)
+    this.#ledTerms.add(term)
+  }
+
+  checkCommitted(entry: Entry, by: string): void {
+    this.#deps.invariants.check(
+      this.#entries[entry.index - 1] === fingerprintOf(entry),
+      () => `${by} applies entry ${entry.index} of term ${entry.term}, which is not committed in etcd`,
+    )
+  }
+
+  isEngineEntry({ incarnation, batch, commands }: Entry): boolean {
+    return incarnation === 0 && batch === 0 && commands.every((command) => !('principal' in command))
+  }
+
+  /** Whether this directory's registration was ever deleted. */
+  wasUnregistered(peer: PeerId): boolean {
+    return this.#unregistered.has(peer)
+  }
+
+  checkAllApplied(appliedIndex: number): void {
+    const { invariants } = this.#deps
+    const { length } = this.#entries
+    invariants.check(appliedIndex === length, `the members end at entry ${appliedIndex}, and etcd at ${length}`)
+    const { invalidRequests } = this.#model
+    invariants.check(invalidRequests.length === 0, `etcd rejected a malformed request: ${invalidRequests[0]}`)
+  }
+
+  #onCommit({ puts, deleted }: Commit, client: ModelClient | null): void {
+    const keys = this.#keys
+    for (const put of puts) {
+      const { key, value } = put
+      this.#deps.invariants.check(!this.#needed.has(key), () => `${client?.name} overwrites ${key}`)
+      if (key === keys.leader) this.#onTakeover(parse(value), client)
+      else if (key === keys.snapshot) this.#onSnapshot(parse(value))
+      else if (key.startsWith(keys.log.key)) this.#onRecord(put, client)
+      else if (key.startsWith(keys.members.key)) this.#registered.set(key, parse<MemberValue>(value).peer)
+    }
+    for (const key of deleted) {
+      this.#deps.invariants.check(
+        !this.#needed.has(key),
+        () => `${client?.name} deletes ${key}, but the current snapshot ends at entry ${this.#snapshotIndex}`,
+      )
+      if (key.startsWith(keys.members.key)) this.#onUnregistered(this.#registered.get(key)!)
+    }
+    if (deleted.some((key) => key.startsWith(keys.log.key))) this.#deps.count('etcd log trimmed')
+  }
+
+  #onTakeover(leader: LeaderValue, client: ModelClient | null): void {
+    const { peer, term } = leader
+    this.#note('takeover', peer, term)
+    this.#deps.invariants.check(term > this.term, `${peer} replaces term ${this.term} in etcd with term ${term}`)
+    this.term = term
+    this.#takeovers.set(term, { ...leader, client })
+  }
+
+  #onRecord({ key, value }: KeyValue, client: ModelClient | null): void {
+    const { invariants, count } = this.#deps
+    const keys = this.#keys
+    const lastIndex = Number(key.slice(keys.log.key.length))
+    const parts = Array.from(
+      { length: countParts(value) },
+      (_, number) => this.#model.get({ key: keys.numbered(keys.partsOf(lastIndex), number) })[0]!,
+    )
+    const partValues = parts.map((part) => part.value)
+    const { nonce, entries } = decodeRecord(key, value, partValues)
+    const leader = this.#takeovers.get(this.term)
+    invariants.check(
+      lastIndex === 1 || (leader?.client === client && leader.nonce === nonce),
+      () => `${client?.name} appends entry ${lastIndex}, but etcd names ${leader?.peer} in term ${this.term}`,
+    )
+    for (const entry of entries) {
+      invariants.check(
+        entry.index === this.#entries.length + 1 && entry.term === this.term,
+        () => `entry ${entry.index} of term ${entry.term} follows entry ${this.#entries.length} in term ${this.term}`,
+      )
+      this.#entries.push(fingerprintOf(entry))
+    }
+    for (const stored of [key, ...parts.map((part) => part.key)]) this.#needed.set(stored, lastIndex)
+    if (parts.length > 0) count('multi-part record')
+  }
+
+  #onSnapshot({ index, folder, bytes }: SnapshotValue): void {
+    const { invariants, count } = this.#deps
+    const { snapshots } = this.#keys
+    this.#note('snapshot switched', folder, index)
+    invariants.check(
+      this.#snapshotIndex <= index && index <= this.#entries.length,
+      `a snapshot at entry ${index} replaces one at ${this.#snapshotIndex}, in a log of ${this.#entries.length}`,
+    )
+    this.#snapshotIndex = index
+    for (const [key, lastIndex] of this.#needed) if (lastIndex <= index) this.#needed.delete(key)
+    const chunks = this.#model.get(this.#keys.chunksOf(folder))
+    const storedBytes = chunks.reduce((sum, { value }) => sum + value.length, 0)
+    invariants.check(storedBytes === bytes, `snapshot ${folder} takes effect with ${storedBytes} of ${bytes} bytes`)
+    for (const { key } of chunks) this.#needed.set(key, index)
+    const folders = new Set(this.#model.get(snapshots).map(({ key }) => key.slice(0, key.lastIndexOf('/'))))
+    invariants.check(folders.size <= SNAPSHOT_FOLDERS_MAX, `etcd holds ${folders.size} snapshots`)
+    count('etcd snapshot written')
+  }
+
+  #onUnregistered(peer: PeerId): void {
+    this.#note('unregistered', peer)
+    this.#unregistered.add(peer)
+    this.#deps.count('member unregistered')
+  }
+
+  #note(what: string, ...fields: readonly (string | number)[]): void {
+    this.#deps.trace.note(this.#deps.scheduler.nowMs, what, ...fields)
+  }
+}
