@@ -16,25 +16,37 @@ const LIMITING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
 
 /** Throws INVALID_ARGUMENT. `extra` has the arguments after the options. */
 export function checkDestructiveOptions(call: string, options: unknown, extra: readonly unknown[]): void {
-  if (isCalledBack(options, extra)) return
-  const limiting = LIMITING_OPTIONS[call] ?? []
-  if (options === true || Array.isArray(options) || ['string', 'number', 'bigint'].includes(typeof options)) {
-    const value = limiting[0]?.startsWith('keep') ? true : options
-    const example = limiting.length === 0 ? '' : `, such as { ${limiting[0]}: ${inspect(value)} }`
-    throw invalidArgument(`the options of ${call} must be an object${example}, not ${inspect(options)}`)
-  }
+  if (isCallbackInvocation(options, extra)) return
+  rejectBareValue(call, options)
+  rejectExtraArgument(call, extra)
+  rejectWrongOptions(call, Object(options))
+}
+
+/** As in `resetKey(name, key, 'day')`. */
+function rejectBareValue(call: string, value: unknown): void {
+  const isBare = value === true || Array.isArray(value) || isScalar(value)
+  if (!isBare) return
+  const [option] = LIMITING_OPTIONS[call] ?? []
+  const meant = option === 'keepUsage' ? true : value
+  const example = option === undefined ? '' : `, such as { ${option}: ${inspect(meant)} }`
+  throw invalidArgument(`the options of ${call} must be an object${example}, not ${inspect(value)}`)
+}
+
+/** As in `resetKey(name, key, undefined, { only: 'day' })`. */
+function rejectExtraArgument(call: string, extra: readonly unknown[]): void {
   const stray = extra.find((one) => one !== undefined)
-  if (stray !== undefined)
-    throw invalidArgument(
-      `${call} has no argument after its options, but got ${inspect(stray)}; pass one options object`,
-    )
-  const given: Record<string, unknown> = Object(options)
-  for (const [option, value] of Object.entries(given)) {
-    if (limiting.includes(option) || isResourceField(option, given)) continue
+  if (stray === undefined) return
+  throw invalidArgument(`${call} has no argument after its options, but got ${inspect(stray)}; pass one options object`)
+}
+
+/** As in `resetKey(name, key, { per: 'day' })`. A wrong name is harmless if the right one is there too. */
+function rejectWrongOptions(call: string, options: Readonly<Record<string, unknown>>): void {
+  for (const [option, value] of Object.entries(options)) {
+    if (LIMITING_OPTIONS[call]?.includes(option) || isResourceField(option, options)) continue
     const wrong = findWrongOption(call, option, value)
     if (wrong === null) continue
     if ('why' in wrong) throw invalidArgument(`${call} has no option ${option}: ${wrong.why}`)
-    if (given[wrong.meant] === undefined)
+    if (options[wrong.meant] === undefined)
       throw invalidArgument(`${call} has no option ${option}: did you mean ${wrong.meant}?`)
   }
 }
@@ -45,7 +57,7 @@ export function checkDestructiveOptions(call: string, options: unknown, extra: r
  */
 export function parseRevokeArguments(args: readonly unknown[]): RevokeOptions {
   const [first, ...rest] = args
-  const hasToken = isDigits(first) && !isCalledBack(first, rest)
+  const hasToken = isScalar(first) && /^\d+$/.test(String(first)) && !isCallbackInvocation(first, rest)
   const [given = {}, ...extra] = hasToken ? rest : args
   checkDestructiveOptions('revoke', given, extra)
   const options = given as RevokeOptions
@@ -56,11 +68,13 @@ export function parseRevokeArguments(args: readonly unknown[]): RevokeOptions {
   return { ...options, token }
 }
 
-const isDigits = (value: unknown): boolean =>
-  ['number', 'bigint', 'string'].includes(typeof value) && /^\d+$/.test(String(value))
+const isScalar = (value: unknown): boolean => ['string', 'number', 'bigint'].includes(typeof value)
 
-/** Whether the arguments are those that an array, a Set or `process.on('SIGTERM')` passes to a bound method. */
-function isCalledBack(options: unknown, [last]: readonly unknown[]): boolean {
-  if (typeof options === 'number') return Array.isArray(last)
-  return typeof options === 'string' && (isSet(last) || (options.startsWith('SIG') && typeof last === 'number'))
+/** Whether the method was passed as a callback, whose caller supplies arguments after the name. */
+function isCallbackInvocation(second: unknown, [third]: readonly unknown[]): boolean {
+  // names.map(method) passes an index and the array.
+  if (typeof second === 'number') return Array.isArray(third)
+  if (typeof second !== 'string') return false
+  // set.forEach(method) passes the name again and the set, and process.on('SIGTERM') a signal's name and number.
+  return isSet(third) || (second.startsWith('SIG') && typeof third === 'number')
 }
