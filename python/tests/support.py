@@ -237,7 +237,7 @@ def run_program(name, *args):
     return json.loads(result.stdout)
 
 
-async def patient_attempt(sending, endpoint, number, _patience, attempt=retries.send_attempt):
+async def long_attempt(sending, endpoint, number, _attempt_timeout, attempt=retries.send_attempt):
     """Waits for the response even beyond the call's timeout, which then only ends the retries."""
     deadline = sending.deadline
     try:
@@ -253,9 +253,9 @@ class Case(unittest.TestCase):
         self._await_background_threads()
         self.enter(mock.patch.object(_timers, "_LINGER", 0))
         _sequences._shared.clear()  # A stub may get the port of an earlier one.
-        self._patience = mock.patch.object(retries, "send_attempt", patient_attempt)
-        self._patience.start()
-        self.addCleanup(self._patience.stop)
+        self._timeout_patch = mock.patch.object(retries, "send_attempt", long_attempt)
+        self._timeout_patch.start()
+        self.addCleanup(self._timeout_patch.stop)
 
     def enter(self, context):
         result = context.__enter__()
@@ -281,7 +281,7 @@ class Case(unittest.TestCase):
 
     def let_attempts_time_out(self):
         """For tests of a server that does not respond. In all others, a slow response causes no retry or error."""
-        self._patience.stop()
+        self._timeout_patch.stop()
 
     def detect_no_stalls(self):
         """For tests in which another thread advances `time.monotonic()`. Such a jump can look like a stall."""

@@ -13,7 +13,7 @@ from unittest import mock
 from support import HANG, Case, Stub, forward, shared_member, until
 
 from leasehold._transport import http as _http
-from leasehold._transport import lanes as _lanes
+from leasehold._transport.connection_limits import FifoSemaphore
 
 
 class SoftTimeLimitExceeded(Exception):
@@ -55,8 +55,9 @@ class InterruptionTest(Case):
         self.assertIsNone(client.get(name), where)
         state = client._transport.state
         self.assertEqual((state.activity.running(), state.activity.held()), ([], []), where)
-        lanes = [lane for lane in vars(state.lanes).values() if isinstance(lane, _lanes.Lane)]
-        self.assertEqual([lane for lane in lanes if lane.admitted or lane.queue] + [*state.lanes._by_target], [], where)
+        semaphores = [one for one in vars(state.limits).values() if isinstance(one, FifoSemaphore)]
+        in_use = [one for one in semaphores if one.admitted or one.queue]
+        self.assertEqual([*in_use, *state.limits._by_target], [], where)
         opened = {one for one in _http._connections if one.socket.fileno() >= 0} - self.others
         pool = state.connections.sessions
         kept = [*itertools.chain(*state.connections.idle.values(), pool.idle), pool.upgrade and pool.upgrade.connection]

@@ -23,7 +23,7 @@ class LateRenewalCase(Case):
         self.addCleanup(self.answer.set)
         self.stub = Stub(self, self.handle)
         # Attempts time out after 1 s at most, but a thread waits for their replies for as long as the test takes.
-        for name, value in {"late_responses.PATIENCE_MAX": 10 * HANG, "state._PATIENCE_FACTOR": 0}.items():
+        for name, value in {"late_responses.WRITE_TIMEOUT_MAX": 10 * HANG, "state._WRITE_TIMEOUT_FACTOR": 0}.items():
             patch = mock.patch(f"leasehold._transport.{name}", value)
             patch.start()
             self.addCleanup(patch.stop)
@@ -38,10 +38,10 @@ class LateRenewalCase(Case):
         return GRANTED
 
     def age(self, lease):
-        """Leaves 40% of the TTL, and returns the lane for late responses."""
+        """Leaves 40% of the TTL, and returns the semaphore for late responses."""
         self.let_attempts_time_out()
         self.advance(0.6 * TTL)
-        return lease._grant.transport.lanes.late
+        return lease._grant.transport.limits.late
 
     def answer_after(self, renewals):
         threading.Thread(target=lambda: until(lambda: len(self.renewals) > renewals) and self.answer.set()).start()
@@ -127,7 +127,7 @@ class BlockingTest(LateRenewalCase):
         self.assertLess(self.lease.remaining, TTL / 2)
 
     def test_without_a_thread_the_call_reads_it(self):
-        self.client._transport.lanes.late_readers.submit = lambda _: False
+        self.client._transport.limits.late_readers.submit = lambda _: False
         self.answer_after(1)
         self.lease.renew()
         self.assertGreater(self.lease.remaining, TTL / 2)
@@ -140,7 +140,7 @@ class AsyncioTest(LateRenewalCase, unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(client.close)
         lease = await client.acquire("a", ttl=TTL)
         late = self.age(lease)
-        client._transport.lanes.renewers.submit = lambda _: False  # No thread repeats the renewal.
+        client._transport.limits.renewers.submit = lambda _: False  # No thread repeats the renewal.
         renewal = asyncio.create_task(lease.renew())
         while not (late.admitted or renewal.done()):
             await asyncio.sleep(0.01)

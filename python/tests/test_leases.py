@@ -35,7 +35,7 @@ class LeaseTest(Case):
         self.member.api("DELETE", f"/v1/leases/{self.name}")
 
     @mock.patch(
-        "leasehold._transport.lanes.Lanes.poll_seconds", lambda *_: 30
+        "leasehold._transport.connection_limits.ConnectionLimits.poll_seconds", lambda *_: 30
     )  # Only the end of the wait names the holder.
     def test_a_block_excludes_others_and_releases(self):
         with self.client.lease(self.name, ttl=86400, holder="a", meta="é") as lease:

@@ -106,7 +106,7 @@ class BlockingTest(Case):
     def run_threads(self):
         while self.threads:
             _timers.spawn(self.threads.pop())
-        until(lambda: not self.state.lanes.handshakes.admitted)
+        until(lambda: not self.state.limits.handshakes.admitted)
 
     def statuses(self, count, pause=1):
         statuses = []
@@ -162,7 +162,7 @@ class BlockingTest(Case):
         for _ in range(20):
             self.complete(self.request())
             self.now += 3
-        self.assertEqual(len(self.open_connections()), self.state.lanes.handshakes.size)
+        self.assertEqual(len(self.open_connections()), self.state.limits.handshakes.size)
         self.complete(self.client._transport.close())
         self.run_threads()
         self.assertEqual(self.open_connections(), [])

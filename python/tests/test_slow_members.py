@@ -90,7 +90,7 @@ class SlowMembersTest(Case):
             mock.patch("leasehold._transport.http.Connection.open", cluster.open),
         ):
             client = self.connect([f"http://{name}.invalid" for name in "abc"], timeout=timeout)
-            client._transport.lanes.late_readers = cluster
+            client._transport.limits.late_readers = cluster
             yield client
 
     def test_work_keeps_its_lease_through_a_rolling_restart(self):
@@ -136,7 +136,7 @@ class SlowMembersTest(Case):
                 lease = client.acquire("a", ttl=ttl)
                 cluster.write = 0.9
                 lease.renew()
-                client._transport.lanes.late.size = late_size
+                client._transport.limits.late.size = late_size
                 cluster.write, cluster.requests = write, 0
                 lease.renew()
                 self.assertEqual(cluster.requests, requests)

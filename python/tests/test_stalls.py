@@ -82,7 +82,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
             self.skip(3)
 
         transport.runtime.ready = ready_after_a_step
-        transport.lanes.renewers.submit = lambda _: False  # No thread helps.
+        transport.limits.renewers.submit = lambda _: False  # No thread helps.
         transport.secrets.fresh_until = float("inf")
         with mock.patch.object(retries, "send_attempt", wraps=retries.send_attempt) as attempts:
             lease = await client.acquire(self.name, ttl=86400)
@@ -90,7 +90,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
                 transport.state.connections.idle[transport.endpoints[0]].pop().close()
                 await call()
         self.assertEqual([call.args[2] for call in attempts.call_args_list], [1, 1, 1])
-        self.assertLess(transport.write_patience, 2)
+        self.assertLess(transport.write_timeout, 2)
 
     async def test_a_thread_repeats_a_renewal_once_if_another_task_blocks_the_loop(self):
         def withhold_first_renewal(request):
@@ -101,7 +101,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
         lease = await self.connect_async(proxy.url).acquire(self.name, ttl=1000)
         self.advance(600)
         renewal = asyncio.create_task(lease.ensure(500))
-        with mock.patch.object(lease._grant.transport.lanes.renewers, "submit", return_value=False):
+        with mock.patch.object(lease._grant.transport.limits.renewers, "submit", return_value=False):
             while len(proxy.requests) < 2 and not renewal.done():
                 await asyncio.sleep(0)
         until(lambda: lease.remaining > 900)  # It blocks the loop.
@@ -113,7 +113,7 @@ class BlockedLoopTest(Case, unittest.IsolatedAsyncioTestCase):
 
     async def test_the_loop_itself_renews_if_threads_are_starved_but_only_within_renew_for(self):
         client = self.connect_async(self.member.url)
-        client._transport.lanes.renewers.submit = lambda _: True  # The thread never gets the GIL.
+        client._transport.limits.renewers.submit = lambda _: True  # The thread never gets the GIL.
         async with client.lease(self.name, ttl=1000, renew_for=1500) as lease:
             for renewed in (True, True, False):
                 with _runtime.lock():

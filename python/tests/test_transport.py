@@ -50,7 +50,7 @@ class TransportTest(Case):
         client = self.connect(stub.url, timeout=HANG)
         lease = client.acquire("a", ttl=600)
         self.let_attempts_time_out()
-        client._transport.state.write_patience.seconds = 0
+        client._transport.state.write_timeout.seconds = 0
         lease.renew()
         self.assertTrue(second_attempt.is_set())
         stub.requests.clear()

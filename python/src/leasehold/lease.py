@@ -202,9 +202,9 @@ class Grant:
             timed_out = self.watch.has_timed_out()
             self.outcomes.failed(TIMEOUT if timed_out else cause_of(error, self.transport.record_error_messages))
 
-    def _call(self, action: str, expect: tuple[str, ...] = (), patience: float = 1.0) -> Call:
-        path = f"{self._path}/{action}"
-        return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
+    def _call(self, action: str, expect: tuple[str, ...] = (), attempt_timeout: float = 1.0) -> Call:
+        path, body = f"{self._path}/{action}", {"token": self.token}
+        return Call("POST", path, body, expect=expect, persistent=True, attempt_timeout=attempt_timeout, logged=True)
 
     async def send_renewal(
         self,
@@ -221,7 +221,7 @@ class Grant:
         timeout, now = min(within, self.transport.timeout), time.monotonic()
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
         # A handshake may use all of a short timeout: unlike a write, it cannot succeed after it has timed out.
-        call.connect_patience = min(1.0, expires_in / 3, self.transport.timeout / 3)
+        call.connect_timeout = min(1.0, expires_in / 3, self.transport.timeout / 3)
         call.renewal, call.background, call.superseded = True, background, superseded
         call.not_after, call.expires, call.on_late_success = now + within, now + expires_in, on_late_success
         if self.outcomes is not None:
@@ -300,7 +300,7 @@ class Grant:
         if early:
             try:
                 # It holds up the work for longer than 1 s only if the cluster is known to be that slow.
-                one_attempt = self.transport.connect_patience + self.transport.write_patience
+                one_attempt = self.transport.connect_timeout + self.transport.write_timeout
                 await self.renew(max(one_attempt, min(1.0, (left - seconds) / 2)), enough=self.ttl / 2)
             except LeaseholdError as error:
                 log.debug("the early renewal of %s failed: %s", self.name, error)

@@ -227,7 +227,7 @@ class AsyncQuota:
     ) -> Admission:
         """If the caller `proceeds` despite an error, whatever was charged stays charged."""
         transport, state = self._transport, self._transport.state
-        first = FirstAttempt(state, state.lanes.calls)
+        first = FirstAttempt(state, state.limits.calls)
         pending: WaitingTake | TakeRequest | None = None
         try:
             if wait > 0:

@@ -9,7 +9,7 @@ from leasehold._transport import retries, session_pool
 # No stall of the machine may close the sessions, as their age or an attempt's timeout would.
 session_pool.BUSY_CALLS, session_pool._LIFETIME, session_pool._UPGRADE_TIMEOUT = 1, 3600, 120
 send_attempt = retries.send_attempt
-retries.send_attempt = lambda sending, endpoint, number, _patience: send_attempt(sending, endpoint, number, 120)
+retries.send_attempt = lambda sending, endpoint, number, _attempt_timeout: send_attempt(sending, endpoint, number, 120)
 client = Client(sys.argv[1], timeout=120)
 quota, sessions, takes = client.quota(sys.argv[2]), client._transport.state.connections.sessions, []
 while not sessions.idle:

@@ -95,8 +95,8 @@ class Watch:
         self._running: list[Work] = []
         self._latest = Work()  # The one that counts. Once the grant has ended, it stays, to explain the loss.
         self.warned = False
-        lanes = grant.transport.lanes
-        self.renewers, self.checkers = lanes.renewers, lanes.checkers
+        limits = grant.transport.limits
+        self.renewers, self.checkers = limits.renewers, limits.checkers
         self._listeners: list[Listener] = []
         # The earliest `time.monotonic()` for the next request of each kind. Infinite while one is in flight.
         self._renew_at = -math.inf

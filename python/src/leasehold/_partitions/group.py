@@ -21,7 +21,7 @@ from .._leases.watch import Work
 from .._runtime.core import lock, run
 from .._runtime.timers import Workers
 from .._transport.call import Call
-from .._transport.lanes import Lane
+from .._transport.connection_limits import FifoSemaphore
 from .._transport.transport import CLEANUP_TIMEOUT, Transport
 from ..errors import LeaseHeldError, LeaseholdError
 from ..lease import Acquisition, Grant, LeaseOptions
@@ -79,7 +79,7 @@ class Group:
         self._hang_reports: dict[int, float] = {}  # The TTL of each queued report, by fencing token.
         # Partitions fall due together, and hundreds of threads would spend their time contending for locks.
         self._renewers, self._checkers = Workers(_RENEWALS_MAX), Workers(1)
-        self._releases = Lane(_IN_FLIGHT_MAX)
+        self._releases = FifoSemaphore(_IN_FLIGHT_MAX)
         self.size = 0
         """The holders of `NAME/workers` at the last read."""
         self.bounds_hangs = True
@@ -176,19 +176,19 @@ class Group:
 
     async def release(self, grant: Grant) -> None:
         """Queues behind other releases while the cluster answers them. A cancellation does not stop it."""
-        lane, caller, queued_at = self._releases, self._transport.runtime.wakeup(), time.monotonic()
+        semaphore, caller, queued_at = self._releases, self._transport.runtime.wakeup(), time.monotonic()
         try:
-            lane.enter(caller)
-            while caller not in lane.admitted:
-                if (left := max(queued_at, lane.answered_at) + CLEANUP_TIMEOUT - time.monotonic()) <= 0:
+            semaphore.enter(caller)
+            while caller not in semaphore.admitted:
+                if (left := max(queued_at, semaphore.answered_at) + CLEANUP_TIMEOUT - time.monotonic()) <= 0:
                     break
                 with contextlib.suppress(asyncio.CancelledError):
                     await caller.wait(left)
             with contextlib.suppress(asyncio.CancelledError):
                 if await _release(grant):
-                    lane.answered_at = time.monotonic()
+                    semaphore.answered_at = time.monotonic()
         finally:
-            lane.leave(caller)
+            semaphore.leave(caller)
 
     async def release_all(self, grants: Sequence[Grant]) -> None:
         for grant in grants:

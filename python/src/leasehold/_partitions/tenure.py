@@ -24,7 +24,7 @@ from .._runtime.callbacks import Callback, WrongKindError
 from .._runtime.core import lock
 from .._runtime.stalls import SupersededError
 from .._transport.backoff import jitter
-from .._transport.lanes import Lane
+from .._transport.connection_limits import FifoSemaphore
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Grant
 from .backoffs import error_backoff
@@ -59,7 +59,7 @@ class Owner(Protocol):
     jobs: Jobs
     group: Group
     gate: _thread.RLock
-    permits: Lane | None
+    permits: FifoSemaphore | None
 
     @property
     def forked(self) -> bool: ...

@@ -19,7 +19,7 @@ from .._runtime.core import lock
 from .._runtime.stalls import SupersededError
 from .._transport.activity import Operation
 from .._transport.backoff import jitter
-from .._transport.lanes import Lane
+from .._transport.connection_limits import FifoSemaphore
 from .._transport.transport import CLEANUP_TIMEOUT, Transport
 from ..errors import LeaseholdError, LeaseLostError, is_transient
 from ..lease import Grant
@@ -66,7 +66,7 @@ class Worker:
         self.gate = _thread.RLock()
         """Tenures take it before the shared lock, so that a renewal waits behind one of them, not a thousand."""
         self.group = Group(transport, options, self.jobs, self.is_stopping)
-        self.permits = None if options.concurrency is None else Lane(options.concurrency)
+        self.permits = None if options.concurrency is None else FifoSemaphore(options.concurrency)
         """Bounds the running calls. Tenures get a permit in the order in which they ask."""
         self._reporter = Reporter(options, self.jobs)
         self._tenures: set[Tenure] = set()  # All that have not finished.

@@ -249,7 +249,7 @@ async def _settle(transport: Transport, name: str, body: dict[str, Any], key: st
 async def _send_once(transport: Transport, call: Call) -> Reply:
     """For the thread of `Refunds`, which paces its own retries."""
     call.background, call.repeatable, call.maybe_executed = True, False, True
-    return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_patience), cleanup=True)
+    return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_timeout), cleanup=True)
 
 
 _keys = "", itertools.count(), 0, 0

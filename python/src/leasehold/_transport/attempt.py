@@ -11,7 +11,7 @@ from .._runtime.core import Wakeup, lock
 from .._runtime.failures import DeadlineError, ProxyError, is_io_failure
 from ..errors import LeaseholdError
 from .call import WAIT_MAX, Reply
-from .connections import CONNECT_PATIENCE_MAX
+from .connections import CONNECT_TIMEOUT_MAX
 from .http import Connection
 from .late_responses import keep_for_late_response
 from .messages import encode_request, reply_of
@@ -21,18 +21,18 @@ from .session import ENDED, Response
 _WAITED_MAX = 7 * 86400
 
 
-async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
+async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, attempt_timeout: float) -> Reply:
     call, connections = sending.call, sending.state.connections
     sending.sent, earlier = None, False
     try:
-        if sending.first is None or (response := await _resume(sending, sending.first, patience)) is None:
+        if sending.first is None or (response := await _resume(sending, sending.first, attempt_timeout)) is None:
             earlier = call.maybe_executed
-            response = await _exchange(sending, endpoint, attempt, patience)
+            response = await _exchange(sending, endpoint, attempt, attempt_timeout)
         assert sending.connection is not None and sending.sent is not None
         reply = reply_of(sending.client, call, endpoint, response, sending.sent, earlier)
         with lock():
             if reply.status < 500:
-                sending.lane.answered_at = connections.answered_at[endpoint] = time.monotonic()
+                sending.semaphore.answered_at = connections.answered_at[endpoint] = time.monotonic()
             if (idle := connections.place_for(connection := sending.connection, endpoint)) is not None:
                 sending.connection = None
                 idle.append(connection)
@@ -55,7 +55,7 @@ async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, patie
         sending.end_attempt()
 
 
-async def _resume(sending: Sending, first: FirstAttempt, patience: float) -> Response | None:
+async def _resume(sending: Sending, first: FirstAttempt, attempt_timeout: float) -> Response | None:
     """Waits for the rest of a first attempt. Returns None if its session has ended without executing it."""
     call, connection = sending.call, first.connection
     assert connection is not None
@@ -63,7 +63,7 @@ async def _resume(sending: Sending, first: FirstAttempt, patience: float) -> Res
     first.connection = None
     if first.failure is not None:
         raise first.failure
-    until = min(sending.deadline, first.started + patience) if call.repeatable else sending.deadline
+    until = min(sending.deadline, first.started + attempt_timeout) if call.repeatable else sending.deadline
     response = first.response or await connection.finish(until)
     if response[0] != ENDED:
         return response
@@ -73,15 +73,15 @@ async def _resume(sending: Sending, first: FirstAttempt, patience: float) -> Res
     return None
 
 
-async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, patience: float) -> Response:
+async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, attempt_timeout: float) -> Response:
     call, wait = sending.call, sending.wait
     if wait is not None:
-        poll = sending.lanes.poll_seconds(sending.lane)
+        poll = sending.limits.poll_seconds(sending.semaphore)
         if call.body and call.body.get("waitForever"):  # The member does not know when the wait ends.
             poll = max(0.001, min(poll, wait.end - time.monotonic()))
         call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
-        patience += max(poll, 2 * poll - 1)
-    connection = await _connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
+        attempt_timeout += max(poll, 2 * poll - 1)
+    connection = await _connect(sending, endpoint, max(1.0, attempt_timeout - 1) if wait else attempt_timeout)
     if wait is not None:
         wait_ms = max(1, math.ceil(min(WAIT_MAX, wait.end - time.monotonic()) * 1000))
         call.body = {**(call.body or {}), "waitMs": wait_ms}
@@ -91,7 +91,7 @@ async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, patience
     call.update_fields()
     now, deadline = sending.runtime.now(), sending.deadline
     # A call that cannot be repeated gains nothing by giving up early.
-    until = min(deadline, now + patience) if call.repeatable or wait else deadline
+    until = min(deadline, now + attempt_timeout) if call.repeatable or wait else deadline
     if call.attempts is not None:
         attempt = call.attempts = call.attempts + 1
     remaining = (deadline if call.logged else until) - now
@@ -102,12 +102,12 @@ async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, patience
     return await connection.exchange(request, until)
 
 
-async def _connect(sending: Sending, endpoint: Endpoint, patience: float) -> Connection:
+async def _connect(sending: Sending, endpoint: Endpoint, attempt_timeout: float) -> Connection:
     """Sets `sending.connection` to an idle connection or a new one."""
     client, runtime, connections = sending.client, sending.runtime, sending.state.connections
     idle = connections.idle[endpoint]
     if client.secrets.is_stale():
-        await client.secrets.refresh(runtime, min(patience, sending.deadline - runtime.now()))
+        await client.secrets.refresh(runtime, min(attempt_timeout, sending.deadline - runtime.now()))
     with lock():
         # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
         while len(idle) > int(sending.wait is not None):
@@ -117,7 +117,9 @@ async def _connect(sending: Sending, endpoint: Endpoint, patience: float) -> Con
                 return connection
             connection.close()
     started = runtime.now()
-    until = min(sending.deadline, started + max(patience, sending.call.connect_patience, connections.patience))
+    until = min(
+        sending.deadline, started + max(attempt_timeout, sending.call.connect_timeout, connections.connect_timeout)
+    )
     outlives = sending.call.separate_handshake and until == sending.deadline
     adopt = partial(connections.adopt_handshake, endpoint, time.monotonic()) if outlives else None
     try:
@@ -126,10 +128,10 @@ async def _connect(sending: Sending, endpoint: Endpoint, patience: float) -> Con
     except DeadlineError:
         sending.handshake_cut_short = outlives and runtime.now() >= until
         # Handshakes may be slow at every member. Trying each for as long would use up the timeout.
-        connections.patience = min(CONNECT_PATIENCE_MAX, max(connections.patience, 2 * (until - started)))
+        connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, max(connections.connect_timeout, 2 * (until - started)))
         raise
     took = runtime.now() - started
-    connections.patience = min(CONNECT_PATIENCE_MAX, 2 * took)
+    connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, 2 * took)
     if sending.call.separate_handshake and not sending.connected:
         sending.deadline += took  # With sparse traffic, no connection lasts from one call to the next.
     sending.connected = True

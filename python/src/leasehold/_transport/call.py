@@ -70,9 +70,9 @@ class Call:
     """The codes of 5xx problems that are returned like a 4xx problem, instead of being retried."""
     optional_route: bool = False
     """The caller can do without it, so a proxy's refusal is returned as ROUTE_NOT_FOUND, instead of being retried."""
-    patience: float = 1.0
+    attempt_timeout: float = 1.0
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
-    connect_patience: float = 0.0
+    connect_timeout: float = 0.0
     """The least that an attempt waits for a new connection with its TLS handshake."""
     separate_handshake: bool = False
     """For a timeout that may cover only one round trip. The first handshake to complete does not count against it, and

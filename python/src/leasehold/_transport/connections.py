@@ -10,24 +10,24 @@ from .._runtime.core import Wakeup, lock
 from .._runtime.failures import is_io_failure
 from .._runtime.timers import spawn
 from .backoff import jitter
+from .connection_limits import ConnectionLimits
 from .http import Connection
-from .lanes import Lanes
 from .session_pool import SessionPool
 
-CONNECT_PATIENCE_MAX = 3.0
+CONNECT_TIMEOUT_MAX = 3.0
 _IDLE_MAX = 64
 
 
 class Connections:
-    def __init__(self, endpoints: list[Endpoint], lanes: Lanes) -> None:
-        self._lanes, self._closed = lanes, False
+    def __init__(self, endpoints: list[Endpoint], limits: ConnectionLimits) -> None:
+        self._limits, self._closed = limits, False
         self.endpoints = jitter.sample(endpoints, len(endpoints))
         """The first is in use. Failed ones go last."""
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
-        self.sessions = SessionPool(min(_IDLE_MAX, lanes.calls.size))
+        self.sessions = SessionPool(min(_IDLE_MAX, limits.calls.size))
         self.answered_at = dict.fromkeys(endpoints, -math.inf)
         """The last response below 500, or late handshake."""
-        self.patience = 0.0
+        self.connect_timeout = 0.0
         """How long a connection with its TLS handshake may take. It follows how long the last one took."""
 
     def place_for(self, connection: Connection, endpoint: Endpoint) -> list[Connection] | None:
@@ -37,7 +37,7 @@ class Connections:
         if connection.session is not None:
             return self.sessions.idle if self.sessions.has_room() else None
         idle = self.idle[endpoint]
-        return idle if len(idle) < _IDLE_MAX or len(idle) < self._lanes.queued else None
+        return idle if len(idle) < _IDLE_MAX or len(idle) < self._limits.queued else None
 
     def demote(self, endpoint: Endpoint) -> None:
         with lock():
@@ -61,12 +61,12 @@ class Connections:
 
     def adopt_handshake(self, endpoint: Endpoint, since: float, connection: Connection) -> bool:
         """Completes a handshake in a thread, and keeps the connection. Returns False if there is no room for that."""
-        lane, place = self._lanes.handshakes, Wakeup()
+        semaphore, place = self._limits.handshakes, Wakeup()
 
         def complete() -> None:
             kept = False
             try:
-                connection.late_handshake(CONNECT_PATIENCE_MAX)
+                connection.late_handshake(CONNECT_TIMEOUT_MAX)
                 with lock():
                     if max(self.answered_at.values()) < since:  # No other member has proved faster.
                         self.endpoints = sorted(self.endpoints, key=lambda one: one is not endpoint)
@@ -81,9 +81,9 @@ class Connections:
             finally:
                 if not kept:
                     connection.close()
-                lane.leave(place)
+                semaphore.leave(place)
 
         with lock():
-            if adopted := lane.has_room and spawn(complete):
-                lane.enter(place)
+            if adopted := semaphore.has_room and spawn(complete):
+                semaphore.enter(place)
             return adopted

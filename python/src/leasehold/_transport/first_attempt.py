@@ -29,7 +29,7 @@ async def send_first(
 ) -> Reply:
     """Like `send`. `sent` is the call's first attempt, if the caller has made that itself."""
     state = client.state
-    first = sent or FirstAttempt(state, state.lanes.cleanups if cleanup else state.lanes.calls)
+    first = sent or FirstAttempt(state, state.limits.cleanups if cleanup else state.limits.calls)
     try:
         if sent is None:
             if (request := _prepare(client, first, call, timeout)) is None:
@@ -47,7 +47,7 @@ async def send_first(
 def check_out(
     client: ClientState, first: FirstAttempt, can_repeat: bool, needs_session: bool = False
 ) -> Connection | None:
-    """Gives the attempt a place in its lane, and an idle session or connection, if that needs no waiting."""
+    """Gives the attempt a permit of its semaphore, and an idle session or connection, if that needs no waiting."""
     state, secrets, now = first.state, client.secrets, time.monotonic()
     if now >= secrets.fresh_until or client.disconnected or state.activity.draining:
         return None
@@ -57,7 +57,7 @@ def check_out(
         first.opened_with, first.started = (endpoint, secrets.credential, secrets.context), now
         has_session = (can_repeat or not sessions.is_proxied) and sessions.newest(first.opened_with, now)
         idle = sessions.idle if has_session else connections.idle[endpoint]
-        if not idle or (needs_session and not has_session) or not first.lane.try_enter(first):
+        if not idle or (needs_session and not has_session) or not first.semaphore.try_enter(first):
             return None
         connection = first.connection = idle[-1]
         del idle[-1]
@@ -70,7 +70,7 @@ async def exchange(first: FirstAttempt, request: bytes, timeout: float) -> None:
     assert connection is not None
     try:
         connection.post(request if connection.session is None else connection.session.frame(request))
-        if len(first.lane.admitted) > 1:  # By its next turn, a busy process usually has the response.
+        if len(first.semaphore.admitted) > 1:  # By its next turn, a busy process usually has the response.
             await runtime.pass_turn()
             first.response = connection.poll()
         if first.response is None:
@@ -84,14 +84,14 @@ async def exchange(first: FirstAttempt, request: bytes, timeout: float) -> None:
 
 def check_in(client: ClientState, first: FirstAttempt) -> None:
     """Ends an attempt that has been decided."""
-    state, lane, connection, endpoint = first.state, first.lane, first.connection, first.endpoint
+    state, semaphore, connection, endpoint = first.state, first.semaphore, first.connection, first.endpoint
     with lock():
-        lane.answered_at = state.connections.answered_at[endpoint] = time.monotonic()
+        semaphore.answered_at = state.connections.answered_at[endpoint] = time.monotonic()
         if connection is not None and (idle := state.connections.place_for(connection, endpoint)) is not None:
             first.connection = None
             idle.append(connection)
-        if first.connection is None and not lane.queue:
-            lane.admitted.discard(first)
+        if first.connection is None and not semaphore.queue:
+            semaphore.admitted.discard(first)
         else:
             first.close()
     client.secrets.accepted()
@@ -104,7 +104,7 @@ def _prepare(client: ClientState, first: FirstAttempt, call: Call, timeout: floa
     if (connection := check_out(client, first, call.can_repeat)) is None:
         return None
     call.update_fields()
-    remaining = timeout if call.logged or not call.repeatable else min(timeout, call.patience)
+    remaining = timeout if call.logged or not call.repeatable else min(timeout, call.attempt_timeout)
     if connection.session is None:
         request = encode_request(client, first.endpoint, call, 1, remaining)
     else:
@@ -127,7 +127,7 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     check_in(client, first)
     if call.logged and reply.code != "QUOTA_EXCEEDED":
         # Any more than FIRST_WAIT was a stall.
-        first.state.write_patience.answered(min(time.monotonic() - first.started, FIRST_WAIT))
+        first.state.write_timeout.answered(min(time.monotonic() - first.started, FIRST_WAIT))
     if call.observer is not None:
         call.observer.answered()
     return reply

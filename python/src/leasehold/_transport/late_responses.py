@@ -12,21 +12,21 @@ from ..errors import LeaseholdError
 from .call import Reply
 from .messages import reply_of
 from .sending import Sending, Unanswered
-from .state import PATIENCE_MAX
+from .state import WRITE_TIMEOUT_MAX
 
 _UNANSWERED_MAX = 3
 _LATE_WAIT = 0.1  # How often a thread that waits for a late response checks whether it is still needed.
 
 
 def keep_for_late_response(sending: Sending, one: Unanswered) -> None:
-    lanes, late = sending.lanes, sending.lanes.late
+    limits, late = sending.limits, sending.limits.late
     with lock():
         if len(sending.unanswered) < _UNANSWERED_MAX and late.has_room:
             sending.unanswered.append(one)
             sending.connection = None
             late.enter(one.place)
             if on_success := sending.call.on_late_success:
-                one.in_thread = lanes.late_readers.submit(lambda: _read_in_thread(sending, one, on_success))
+                one.in_thread = limits.late_readers.submit(lambda: _read_in_thread(sending, one, on_success))
 
 
 async def late_success(sending: Sending) -> Reply | None:
@@ -36,7 +36,7 @@ async def late_success(sending: Sending) -> Reply | None:
         if isinstance(outcome, Reply):
             return outcome
         if outcome == "failed":
-            one.close(sending.lanes)
+            one.close(sending.limits)
             sending.unanswered.remove(one)
     return None
 
@@ -55,15 +55,15 @@ async def _late_outcome(sending: Sending, one: Unanswered, wait: float) -> Reply
 
 
 def _read_in_thread(sending: Sending, one: Unanswered, on_success: Callable[[Reply], None]) -> None:
-    client, call, until = sending.client, sending.call, time.monotonic() + PATIENCE_MAX
+    client, call, until = sending.client, sending.call, time.monotonic() + WRITE_TIMEOUT_MAX
     try:
         one.connection.runtime = Runtime()
         while time.monotonic() < until and not client.disconnected and not (call.superseded and call.superseded()):
             outcome = run(_late_outcome(sending, one, _LATE_WAIT))
             if isinstance(outcome, Reply):
-                sending.state.write_patience.answered(client.clock.now() - outcome.sent - sending.runtime.stalled)
+                sending.state.write_timeout.answered(client.clock.now() - outcome.sent - sending.runtime.stalled)
                 on_success(outcome)
             if outcome != "pending":
                 return
     finally:
-        one.close(sending.lanes)
+        one.close(sending.limits)

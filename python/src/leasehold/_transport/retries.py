@@ -29,13 +29,13 @@ async def send(
 ) -> Reply:
     """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
     state = client.state if first is None else first.state
-    runtime, lanes = Runtime() if call.background else state.runtime, state.lanes
-    lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
+    runtime, limits = Runtime() if call.background else state.runtime, state.limits
+    semaphore = limits.cleanups if cleanup else limits.renewals if call.renewal else limits.calls
     meter = StallMeter(runtime, call.expires, call.superseded)
     started = meter.now() if first is None else first.started
     if first is not None and (first.response or first.failure):  # Otherwise the member was silent for the whole stall.
         meter.stalled = max(0.0, meter.now() - started - FIRST_WAIT)
-    sending = Sending(client, state, call, meter, lanes, lane, runtime.wakeup(), started + timeout, wait, first)
+    sending = Sending(client, state, call, meter, limits, semaphore, runtime.wakeup(), started + timeout, wait, first)
     if call.abort is not None:
         call.abort.interrupt = weakref.WeakMethod(sending.interrupt)
     try:
@@ -47,10 +47,10 @@ async def send(
         if call.maybe_executed and isinstance(error, LeaseholdError):
             error.executed = "unknown"
         if sending.unanswered and isinstance(error, LeaseholdError):
-            state.write_patience.timed_out(meter.now() - (sending.deadline - timeout))
+            state.write_timeout.timed_out(meter.now() - (sending.deadline - timeout))
         raise
     if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
-        state.write_patience.answered(client.clock.now() - reply.sent - meter.stalled)
+        state.write_timeout.answered(client.clock.now() - reply.sent - meter.stalled)
     return reply
 
 
@@ -73,17 +73,17 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
         any_timed_out = any_timed_out or sending.timed_out
         attempt, sending.timed_out = attempt + 1, False
         endpoint, credential = first.endpoint if first else connections.endpoints[0], client.secrets.credential
-        patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(connections.endpoints), 4))
+        attempt_timeout = min(4.0, call.attempt_timeout * 2 ** min((attempt - 1) // len(connections.endpoints), 4))
         attempted_at = first.started if first else time.monotonic()
-        write_patience = state.write_patience.seconds if call.logged else 0.0
-        if call.on_late_success is not None and not any_timed_out and sending.lanes.late.has_room:
+        write_timeout = state.write_timeout.seconds if call.logged else 0.0
+        if call.on_late_success is not None and not any_timed_out and sending.limits.late.has_room:
             # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.
-            write_patience = min(write_patience, (call.expires - attempted_at) / 3)
-        patience = max(patience, write_patience)
+            write_timeout = min(write_timeout, (call.expires - attempted_at) / 3)
+        attempt_timeout = max(attempt_timeout, write_timeout)
         try:
-            reply = await send_attempt(sending, endpoint, attempt, patience)
+            reply = await send_attempt(sending, endpoint, attempt, attempt_timeout)
             if reply.status == 401 and attempt == 1:
-                await client.secrets.refresh(sending.runtime, patience, force=True)
+                await client.secrets.refresh(sending.runtime, attempt_timeout, force=True)
                 if client.secrets.credential != credential:
                     continue
             if call.optional_fields is not None and reply.code == "INVALID_ARGUMENT":
@@ -137,7 +137,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 # The hint of a member that is stopping does not apply to the next one.
                 hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
                 delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent))
-        # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
+        # A short stall times out all calls in flight, which no budget covers. The semaphore and timeout cap that rate.
         free = delay == 0 or call.persistent or sending.timed_out
         if not free:
             left, outage = sending.deadline - sending.runtime.now(), error.code in OUTAGE - {"OUTCOME_UNKNOWN"}

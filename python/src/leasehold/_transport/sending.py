@@ -11,8 +11,8 @@ from .._runtime.core import Wakeup
 from .._runtime.stalls import StallMeter
 from ..errors import LeaseholdError
 from .call import Call
+from .connection_limits import ConnectionLimits, FifoSemaphore
 from .http import Connection
-from .lanes import Lane, Lanes
 from .session import Response
 from .state import ClientState, ProcessState
 
@@ -25,13 +25,13 @@ class Unanswered:
     endpoint: Endpoint
     sent: float
     place: Wakeup
-    """Its place in the lane for late responses."""
+    """Its permit of the semaphore for late responses."""
     in_thread: bool = False
     """A thread reads and closes the connection, instead of the call."""
 
-    def close(self, lanes: Lanes) -> None:
+    def close(self, limits: ConnectionLimits) -> None:
         self.connection.close()
-        lanes.late.leave(self.place)
+        limits.late.leave(self.place)
 
 
 @dataclass
@@ -57,14 +57,14 @@ class FirstAttempt:
     sent: float
     """The same moment on the clock of lease validity."""
 
-    def __init__(self, state: ProcessState, lane: Lane) -> None:
-        self.state, self.lane = state, lane
+    def __init__(self, state: ProcessState, semaphore: FifoSemaphore) -> None:
+        self.state, self.semaphore = state, semaphore
 
     def close(self) -> None:
         if self.connection is not None:
             self.connection.close()
             self.connection = None
-        self.lane.leave(self)
+        self.semaphore.leave(self)
 
 
 @dataclass
@@ -75,14 +75,14 @@ class Sending:
     state: ProcessState
     call: Call
     runtime: StallMeter
-    lanes: Lanes
-    lane: Lane
+    limits: ConnectionLimits
+    semaphore: FifoSemaphore
     caller: Wakeup
     deadline: float
     """On the clock of `runtime`, like every timeout of an attempt."""
     wait: Wait | None
     first: FirstAttempt | None
-    """The attempt that is already under way, with its place in the lane."""
+    """The attempt that is already under way, with its permit of the semaphore."""
     connection: Connection | None = None
     sent: float | None = None
     """`Clock.now()` from before the current attempt was sent."""
@@ -106,22 +106,24 @@ class Sending:
         return 0 < self.cuts <= self.call.repeats_if_cut
 
     async def admit(self) -> None:
-        """Waits for room in the call's lane. While members answer the calls ahead, the time does not count."""
-        lanes, wait, queued_at = self.lanes, self.wait, time.monotonic()
+        """Waits for the call's semaphore. While members answer the calls ahead, the time does not count."""
+        limits, wait, queued_at = self.limits, self.wait, time.monotonic()
         if wait is not None:
-            if wait.waiter in lanes.waiting.admitted:
-                self.lane = lanes.waiting
+            if wait.waiter in limits.waiting.admitted:
+                self.semaphore = limits.waiting
                 return
-            self.lane = lanes.rotating if wait.polled and queued_at < wait.end else lanes.joining
-        lane, deadline = self.lane, self.deadline
-        lane.enter(self.caller)
+            self.semaphore = limits.rotating if wait.polled and queued_at < wait.end else limits.joining
+        semaphore, deadline = self.semaphore, self.deadline
+        semaphore.enter(self.caller)
         while True:
-            self.deadline = min(self.call.not_after, deadline + max(0.0, lane.answered_at - queued_at))
-            if self.caller in lane.admitted:
+            self.deadline = min(self.call.not_after, deadline + max(0.0, semaphore.answered_at - queued_at))
+            if self.caller in semaphore.admitted:
                 return
             if (left := self.deadline - self.runtime.now()) <= 0:
                 code = "OVERLOADED" if self.deadline == self.call.not_after else "UNREACHABLE"
-                detail = f"all {lane.size} of this client's connections for such requests are waiting for a response"
+                detail = (
+                    f"all {semaphore.size} of this client's connections for such requests are waiting for a response"
+                )
                 raise LeaseholdError(code, detail, retryable=True)
             self.call.check_not_aborted()
             await self.runtime.wait(self.caller, left)
@@ -136,7 +138,7 @@ class Sending:
         if self.connection is not None:
             self.connection.close()
             self.connection = None
-        self.lane.leave(self.caller)
+        self.semaphore.leave(self.caller)
         if self.first is not None:
             self.first.close()
             self.first = None
@@ -144,7 +146,7 @@ class Sending:
     def close(self) -> None:
         self.end_attempt()
         for one in self.own_unanswered():
-            one.close(self.lanes)
+            one.close(self.limits)
 
     def own_unanswered(self) -> list[Unanswered]:
         return [one for one in self.unanswered if not one.in_thread]

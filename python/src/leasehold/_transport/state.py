@@ -16,27 +16,27 @@ from ..errors import closed_error
 from .activity import Activity
 from .backoff import RetryBudget
 from .call import Call
+from .connection_limits import ConnectionLimits
 from .connections import Connections
-from .lanes import Lanes
 from .refunds import Refunds
 from .sequences import Sequences, sequences_of
 
 CLEANUPS_MAX = 4096
-_PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
-PATIENCE_MAX = 10.0
+_WRITE_TIMEOUT_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
+WRITE_TIMEOUT_MAX = 10.0
 
 
-class WritePatience:
+class WriteTimeout:
     """How long a logged call waits for a member. It follows how long the last one took."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
 
     def answered(self, took: float) -> None:
-        self.seconds = min(PATIENCE_MAX, _PATIENCE_FACTOR * max(0.0, took))
+        self.seconds = min(WRITE_TIMEOUT_MAX, _WRITE_TIMEOUT_FACTOR * max(0.0, took))
 
     def timed_out(self, waited: float) -> None:
-        self.seconds = min(PATIENCE_MAX, max(self.seconds, _PATIENCE_FACTOR * waited))
+        self.seconds = min(WRITE_TIMEOUT_MAX, max(self.seconds, _WRITE_TIMEOUT_FACTOR * waited))
 
 
 class ProcessState:
@@ -46,13 +46,13 @@ class ProcessState:
         self.pid = current_pid()
         self.runtime = runtime
         self.default_holder = f"{socket.gethostname()}:{self.pid}"
-        self.lanes = Lanes()
-        self.connections = Connections(endpoints, self.lanes)
+        self.limits = ConnectionLimits()
+        self.connections = Connections(endpoints, self.limits)
         self.cleanups: deque[Call] = deque(maxlen=CLEANUPS_MAX)
         self.activity = Activity()
         self.refunds = Refunds(len(endpoints))
         self.budget = RetryBudget()
-        self.write_patience = WritePatience()
+        self.write_timeout = WriteTimeout()
         self.warned_at = -math.inf
 
 
@@ -100,8 +100,8 @@ class ClientState:
         return self.state.runtime
 
     @property
-    def lanes(self) -> Lanes:
-        return self.state.lanes
+    def limits(self) -> ConnectionLimits:
+        return self.state.limits
 
     @property
     def activity(self) -> Activity:
@@ -116,12 +116,12 @@ class ClientState:
         return sequences_of(self._identity)
 
     @property
-    def write_patience(self) -> float:
-        return self.state.write_patience.seconds
+    def write_timeout(self) -> float:
+        return self.state.write_timeout.seconds
 
     @property
-    def connect_patience(self) -> float:
-        return self.state.connections.patience
+    def connect_timeout(self) -> float:
+        return self.state.connections.connect_timeout
 
     @property
     def holder(self) -> str:

@@ -30,14 +30,14 @@ class Transport(ClientState):
         The call needs a request ID. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
         Calls with an equal `target` must be served in order of arrival. Returns STILL_WAITING only after `wait_end`.
         """
-        lanes, wait = self.state.lanes, Wait(self.runtime.wakeup(), wait_end)
+        limits, wait = self.state.limits, Wait(self.runtime.wakeup(), wait_end)
         call.persistent, timeout = True, self.timeout if timeout is None else timeout
         if call.abort is not None:
             call.abort.waiter = wait.waiter
         try:
             try:
-                lanes.add_waiter(wait.waiter, target)
-                while not lanes.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
+                limits.add_waiter(wait.waiter, target)
+                while not limits.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
                     call.check_not_aborted()
                     await wait.waiter.wait(wait_end - time.monotonic())
                 while True:
@@ -46,9 +46,9 @@ class Transport(ClientState):
                         return reply
                     wait.polled = True
             finally:
-                lanes.remove_waiter(wait.waiter, target)
+                limits.remove_waiter(wait.waiter, target)
         except BaseException:
-            lanes.remove_waiter(wait.waiter, target)  # A signal handler may have interrupted the first.
+            limits.remove_waiter(wait.waiter, target)  # A signal handler may have interrupted the first.
             raise
 
     async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:

@@ -1,10 +1,10 @@
-"""Bounds a client's connections. Each kind of request has a lane of its own, so that no kind can starve another.
+"""Bounds a client's connections. Each kind of request has its own semaphore, so that no kind can starve another.
 
 A waiting acquire or take is in one of three states:
 
-- It has one of the `waiting` lane's connections, which it keeps until its wait ends.
+- It has one of the `waiting` connections, which it keeps until its wait ends.
 - Otherwise, if it is this client's oldest waiter for its lease or key, it takes turns with other such waiters at short
-  polls in the `rotating` lane. The member keeps its place between polls.
+  polls on the `rotating` connections. The member keeps its place between polls.
 - Otherwise it is queued here, and sends nothing. It could not be served before that oldest waiter anyway.
 
 Invariant: `leave` is idempotent, and completes an earlier `leave` that an exception interrupted.
@@ -30,7 +30,7 @@ _ROTATION = 2.0  # An offer must be claimed within 3 s, and a place is kept for 
 _ROTATING_POLLS_PER_SECOND = 600
 
 
-class Lane:
+class FifoSemaphore:
     """A first-come, first-served semaphore for threads, greenlets and tasks. A caller is identified by its wakeup."""
 
     def __init__(self, size: int) -> None:
@@ -38,7 +38,7 @@ class Lane:
         self.admitted: set[object] = set()
         self.queue: OrderedDict[Any, None] = OrderedDict()
         self.answered_at = -math.inf
-        """When a member last responded to a request in this lane."""
+        """When a member last responded to a request that this semaphore admitted."""
 
     @property
     def has_room(self) -> bool:
@@ -68,30 +68,30 @@ class Lane:
                 self.queue.pop(first, None)
 
 
-class Lanes:
+class ConnectionLimits:
     """Together with the idle sessions, they use about half of the process's open files."""
 
     def __init__(self) -> None:
         unit = max(1, _open_files_max() // 32)
-        self.renewals, self.cleanups, self.calls = Lane(unit), Lane(unit), Lane(2 * unit)
-        self.waiting, self.joining, self.rotating = Lane(8 * unit), Lane(unit), Lane(unit)
-        self.late, self.late_readers = Lane(unit), Workers(unit)
+        self.renewals, self.cleanups, self.calls = FifoSemaphore(unit), FifoSemaphore(unit), FifoSemaphore(2 * unit)
+        self.waiting, self.joining, self.rotating = FifoSemaphore(8 * unit), FifoSemaphore(unit), FifoSemaphore(unit)
+        self.late, self.late_readers = FifoSemaphore(unit), Workers(unit)
         """Connections that stay open for a late response, and the threads that read those of renewals."""
-        self.handshakes = Lane(min(_HANDSHAKES_MAX, max(1, unit // 2)))
+        self.handshakes = FifoSemaphore(min(_HANDSHAKES_MAX, max(1, unit // 2)))
         """Connections whose call has timed out, and whose handshake a thread completes."""
         self.renewers, self.checkers = Workers(unit), Workers(unit)
         """The threads for `renew_for` and for the loss signal. More would only wait for a connection."""
-        self._by_target: dict[Hashable, Lane] = {}
+        self._by_target: dict[Hashable, FifoSemaphore] = {}
 
     @property
     def queued(self) -> int:
         """The requests that are about to need a connection."""
-        return sum(len(lane.queue) for lane in (self.renewals, self.cleanups, self.calls, self.joining, self.rotating))
+        return sum(len(one.queue) for one in (self.renewals, self.cleanups, self.calls, self.joining, self.rotating))
 
     def add_waiter(self, waiter: Wakeup, target: Hashable) -> None:
         with lock():
             self.waiting.enter(waiter)
-            self._by_target.setdefault(target, Lane(1)).enter(waiter)
+            self._by_target.setdefault(target, FifoSemaphore(1)).enter(waiter)
 
     def may_poll(self, waiter: Wakeup, target: Hashable) -> bool:
         return waiter in self.waiting.admitted or waiter in self._by_target[target].admitted
@@ -99,20 +99,20 @@ class Lanes:
     def remove_waiter(self, waiter: Wakeup, target: Hashable) -> None:
         with lock():
             self.waiting.leave(waiter)
-            if lane := self._by_target.get(target):
-                lane.leave(waiter)
-                if not lane.admitted:
+            if semaphore := self._by_target.get(target):
+                semaphore.leave(waiter)
+                if not semaphore.admitted:
                     del self._by_target[target]
 
-    def poll_seconds(self, lane: Lane) -> float:
-        """How long the member may hold a poll that is sent in this lane."""
-        if lane is self.waiting:
+    def poll_seconds(self, semaphore: FifoSemaphore) -> float:
+        """How long the member may hold a poll that this semaphore admitted."""
+        if semaphore is self.waiting:
             # At 1 s, a waiter leaves a frozen member in time to claim an offer. Many waiters poll less often, or they
             # would overload the member, time out, and overload it further.
-            return min(_POLL_MAX, max(1.0, len(lane.admitted) / _POLLS_PER_SECOND))
-        if lane is self.rotating:
-            turn = _ROTATION * lane.size / (len(lane.queue) + len(self.joining.queue) + 1)
-            return min(1.0, max(turn, lane.size / _ROTATING_POLLS_PER_SECOND))
+            return min(_POLL_MAX, max(1.0, len(semaphore.admitted) / _POLLS_PER_SECOND))
+        if semaphore is self.rotating:
+            turn = _ROTATION * semaphore.size / (len(semaphore.queue) + len(self.joining.queue) + 1)
+            return min(1.0, max(turn, semaphore.size / _ROTATING_POLLS_PER_SECOND))
         return _FIRST_POLL
 
 

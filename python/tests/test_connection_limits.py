@@ -24,14 +24,13 @@ from support import (
 )
 
 from leasehold import lease
-from leasehold._transport import attempt
-from leasehold._transport import lanes as _lanes
+from leasehold._transport import attempt, connection_limits
 
 
-class LanesTest(Case):
+class ConnectionLimitsTest(Case):
     def small_client(self, url, **options):
-        """It has 8 connections for waiters, 2 for ordinary calls, and 1 in each other lane."""
-        with mock.patch.object(_lanes, "_open_files_max", return_value=32):
+        """It has 8 connections for waiters, 2 for ordinary calls, and 1 for each other kind of request."""
+        with mock.patch.object(connection_limits, "_open_files_max", return_value=32):
             return self.connect(url, **options)
 
     def test_time_queued_counts_only_while_nothing_is_answered(self):
@@ -39,7 +38,7 @@ class LanesTest(Case):
         now, turn = [0.0], threading.Semaphore(0)
         stub = Stub(self, lambda request: turn.acquire() and problem(404, "LEASE_NOT_FOUND"))
         client, monotonic = self.small_client(stub.url, timeout=1000), time.monotonic
-        calls = client._transport.state.lanes.calls
+        calls = client._transport.state.limits.calls
         calls.size = 1
         with mock.patch("time.monotonic", lambda: monotonic() + now[0]), ThreadPoolExecutor(5) as threads:
             reads = [threads.submit(client.get, "a") for _ in range(5)]
@@ -51,13 +50,13 @@ class LanesTest(Case):
             self.assertEqual([read.result() for read in reads], [None] * 5)
 
         client = self.small_client(Stub(self, lambda request: b"").url, timeout=0.2)
-        client._transport.state.lanes.calls.size = 0
+        client._transport.state.limits.calls.size = 0
         self.assertEqual(self.fails("UNREACHABLE", client.acquire, "a").executed, "no")
 
     def test_waiters_beyond_the_connections_are_served_in_order_and_their_waits_end(self):
         member, order = shared_member(), []
         client = self.small_client(member.url)
-        waiting = client._transport.state.lanes.waiting
+        waiting = client._transport.state.limits.waiting
 
         def work(number):
             with client.lease(self.name, ttl=600, wait=math.inf):
@@ -88,10 +87,10 @@ class LanesTest(Case):
         with contextlib.ExitStack() as stack:
             leases = [stack.enter_context(client.lease(f"n{i}", ttl=1000, renew_for=9000)) for i in range(20)]
             advance(500)
-            until(lambda: len(client._transport.lanes.renewers._queue) == 19)
+            until(lambda: len(client._transport.limits.renewers._queue) == 19)
             gate.set()
             until(lambda: all(one.remaining > 700 for one in leases))
-        until(lambda: not client._transport.lanes.renewers._threads)
+        until(lambda: not client._transport.limits.renewers._threads)
 
     def test_a_stall_fails_no_call_before_its_timeout(self):
         self.let_attempts_time_out()
