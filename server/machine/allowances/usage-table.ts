@@ -18,7 +18,7 @@ import { type Change, DirtyRows, type Row } from '../tables/dirty-rows.js'
 import { FieldReader } from '../tables/field-reader.js'
 import type { Table } from '../tables/table.js'
 import { isConsistent, isSimple, plainTally, type Tally, totalOf } from './tally.js'
-import { recordsPlans, type Window } from './window.js'
+import { recordsPlans, type UsageWindow } from './window.js'
 
 /** Starts a stored cut. No plan has this name. */
 const CUT_MARK = ''
@@ -30,7 +30,7 @@ export interface Subscription {
   readonly plan: string | null
 }
 
-type Bounds = Pick<Window, 'startMs' | 'endMs'>
+type Bounds = Pick<UsageWindow, 'startMs' | 'endMs'>
 
 /** The part of a shared window that is one key's month, because a subscription started it late or ended it early. */
 export interface Cut extends Bounds {
@@ -39,7 +39,7 @@ export interface Cut extends Bounds {
 
 /** A counter's state besides its total. */
 interface CounterState {
-  readonly window: Window
+  readonly window: UsageWindow
   readonly plan: string | null
   /** Null if the counter is plain. */
   readonly tally: Tally | null
@@ -140,16 +140,16 @@ function readCut(reader: FieldReader): Cut {
 export class UsageTable implements StoredTable<UsageRow> {
   readonly name = 'usage'
   readonly byQuota = new RowsByQuota<UsageRow>()
-  readonly #windows: Table<Window>
+  readonly #windows: Table<UsageWindow>
   /** The states of plain counters. */
-  readonly #shared = new Map<Window, Map<string | null, CounterState>>()
+  readonly #shared = new Map<UsageWindow, Map<string | null, CounterState>>()
   readonly #dirtyRows = new DirtyRows(keyOf)
   readonly #reader = new FieldReader()
   size = 0
   /** The estimated heap size of all rows. */
   bytes = 0
 
-  constructor(windows: Table<Window>) {
+  constructor(windows: Table<UsageWindow>) {
     this.#windows = windows
   }
 
@@ -169,14 +169,14 @@ export class UsageTable implements StoredTable<UsageRow> {
   }
 
   /** Creates a key's row, with an empty counter. */
-  insert(key: string, window: Window, plan: string | null): UsageRow {
+  insert(key: string, window: UsageWindow, plan: string | null): UsageRow {
     const row = this.#addRow(key, window, plan)
     this.#dirtyRows.insert(row)
     return row
   }
 
   /** Appends an empty counter. Call `touch` afterward. */
-  addCounter(row: UsageRow, window: Window, plan: string | null): Counter {
+  addCounter(row: UsageRow, window: UsageWindow, plan: string | null): Counter {
     const counter: Counter = { state: this.#enter(window, plan, null, null), used: 0, next: null }
     this.bytes -= rowBytes(row)
     countersOf(row).at(-1)!.next = counter
@@ -264,7 +264,7 @@ export class UsageTable implements StoredTable<UsageRow> {
     for (const row of this.byQuota.values()) yield [keyOf(row), row]
   }
 
-  #addRow(key: string, window: Window, plan: string | null): UsageRow {
+  #addRow(key: string, window: UsageWindow, plan: string | null): UsageRow {
     const state = this.#enter(window, plan, null, null)
     const row: UsageRow = { saved: 0, change: -1, key: copyOf(key), state, used: 0, next: null }
     this.byQuota.add(window.quota, row)
@@ -274,7 +274,7 @@ export class UsageTable implements StoredTable<UsageRow> {
   }
 
   /** Returns the state for one more counter. */
-  #enter(window: Window, plan: string | null, tally: Tally | null, cut: Cut | null): CounterState {
+  #enter(window: UsageWindow, plan: string | null, tally: Tally | null, cut: Cut | null): CounterState {
     const isShared = tally === null && cut === null
     let state = isShared ? this.#shared.get(window)?.get(plan) : undefined
     if (state === undefined) {

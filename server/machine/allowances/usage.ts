@@ -20,7 +20,7 @@ import {
   type UsageRow,
   UsageTable,
 } from './usage-table.js'
-import { newWindow, recordsPlans, type Window, windowAfter, windowCodec } from './window.js'
+import { newWindow, recordsPlans, type UsageWindow, windowAfter, windowCodec } from './window.js'
 
 /** Cluster time never runs more than this much faster than real time. */
 const CLOCK_RATE_MAX = 1.005
@@ -43,8 +43,8 @@ export class Usage {
   readonly #meta: MetaTable
   readonly #anchors: Anchors
   readonly #nextId: () => number
-  readonly #byQuota = new Map<string, Set<Window>>()
-  readonly #byDropTime = new IndexedHeap<'position', Window>(
+  readonly #byQuota = new Map<string, Set<UsageWindow>>()
+  readonly #byDropTime = new IndexedHeap<'position', UsageWindow>(
     'position',
     (a, b) => (a.dropMs - b.dropMs || a.id - b.id) < 0,
   )
@@ -160,7 +160,7 @@ export class Usage {
   }
 
   /** The quota's windows that have not been dropped. */
-  windowsOf(quota: string): Window[] {
+  windowsOf(quota: string): UsageWindow[] {
     return [...(this.#byQuota.get(quota) ?? [])].filter((window) => this.#isLive(window))
   }
 
@@ -217,24 +217,24 @@ export class Usage {
     return this.#meta.row.format >= USAGE_RECORD_FORMAT
   }
 
-  #isLive(window: Window): boolean {
+  #isLive(window: UsageWindow): boolean {
     return window.dropMs > this.#meta.row.timeMs
   }
 
   /** A window that was opened while the clocks were ahead would otherwise be dropped early, perhaps while in use. */
-  #keep(window: Window, atMs: number): void {
+  #keep(window: UsageWindow, atMs: number): void {
     const dropMs = this.#dropTimeOf(window, atMs)
     if (dropMs > window.dropMs) this.#dropAt(window, dropMs)
   }
 
-  #dropAt(window: Window, dropMs: number): void {
+  #dropAt(window: UsageWindow, dropMs: number): void {
     window.dropMs = dropMs
     this.windows.touch(window)
     this.#byDropTime.reorder(window)
   }
 
   /** A key has many counters only if cluster time lags far behind the date, or if it often starts a new month. */
-  #addCounter(row: UsageRow, window: Window, plan: string | null, atMs: number): void {
+  #addCounter(row: UsageRow, window: UsageWindow, plan: string | null, atMs: number): void {
     const counters = this.countersOf(row, window.per)
     const { usageWindowsPerPeriodMax, usageMonthsMax } = this.#limits
     this.table.addCounter(row, window, plan)
@@ -256,7 +256,7 @@ export class Usage {
   }
 
   /** Returns the quota's window with these boundaries, creating it if necessary. */
-  #share({ quota, atMs, held }: UsageItem, bounds: CalendarWindow): Window {
+  #share({ quota, atMs, held }: UsageItem, bounds: CalendarWindow): UsageWindow {
     const { per, startMs, endMs, nextEndMs } = bounds
     for (const window of this.#byQuota.get(quota) ?? []) {
       // Anchors from 28 to 31 can end a month together, and the next one on different days. Older formats ignore that.
@@ -273,12 +273,12 @@ export class Usage {
     return window
   }
 
-  #index(window: Window): void {
-    this.#byQuota.set(window.quota, (this.#byQuota.get(window.quota) ?? new Set<Window>()).add(window))
+  #index(window: UsageWindow): void {
+    this.#byQuota.set(window.quota, (this.#byQuota.get(window.quota) ?? new Set<UsageWindow>()).add(window))
     this.#byDropTime.add(window)
   }
 
-  #remove(window: Window): void {
+  #remove(window: UsageWindow): void {
     const others = this.#byQuota.get(window.quota)!
     this.windows.remove(String(window.id), window)
     this.#byDropTime.remove(window)

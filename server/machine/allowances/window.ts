@@ -4,7 +4,7 @@ import { nameBytes, ROW_BYTES } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
-export interface Window extends Row, CalendarWindow {
+export interface UsageWindow extends Row, CalendarWindow {
   /** Unique, and never reused. */
   readonly id: number
   readonly quota: string
@@ -26,7 +26,7 @@ export interface Window extends Row, CalendarWindow {
   position: number
 }
 
-export const windowCodec: Codec<Window> = {
+export const windowCodec: Codec<UsageWindow> = {
   // Must sort before the table of usage, whose rows refer to these.
   name: 'calendar',
   keyOf: ({ id }) => String(id),
@@ -52,8 +52,8 @@ export function newWindow(
   id: number,
   quota: string,
   bounds: CalendarWindow,
-  times: Pick<Window, 'openedAtMs' | 'openedMs' | 'dropMs'>,
-): Window {
+  times: Pick<UsageWindow, 'openedAtMs' | 'openedMs' | 'dropMs'>,
+): UsageWindow {
   return {
     saved: 0,
     change: -1,
@@ -69,7 +69,7 @@ export function newWindow(
   }
 }
 
-export const recordsPlans = ({ firstAtMs }: Window): boolean => firstAtMs > 0
+export const recordsPlans = ({ firstAtMs }: UsageWindow): boolean => firstAtMs > 0
 
 /**
  * The window that a key opens, given the calendar's and the end of the key's last one. They overlap only after a change

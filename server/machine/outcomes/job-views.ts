@@ -3,7 +3,7 @@ import { workersNameOf } from '@leasehold/protocol'
 import { isKept, LEASE_STATE, type Lease, slotOf } from '../leases/lease.js'
 import { isOver } from '../leases/succession.js'
 import type { State } from '../state.js'
-import type { Failure, OutcomeRecord, Window } from './record.js'
+import type { AttemptWindow, Failure, OutcomeRecord } from './record.js'
 import { backoffMsOf, hangsOf } from './runs.js'
 
 /** The most urgent first. */
@@ -53,7 +53,7 @@ export interface JobView {
   /** 0 unless the job is expected. */
   readonly expectEveryMs: number
   readonly dueAtMs: number
-  readonly window: Pick<Window, 'state' | 'attempts' | 'attemptsMax'> | null
+  readonly window: Pick<AttemptWindow, 'state' | 'attempts' | 'attemptsMax'> | null
   /** The slots that have a record. */
   readonly slots: readonly SlotView[]
 }

@@ -19,7 +19,7 @@ export interface Failure {
 const WINDOW_STATES = ['running', 'retrying', 'succeeded', 'failed'] as const
 
 /** The attempts of a job for one scheduled time. */
-export interface Window {
+export interface AttemptWindow {
   /** The fencing token of its first run. */
   readonly id: number
   readonly endMs: number
@@ -65,7 +65,7 @@ export interface OutcomeRecord extends Row {
   expectEveryMs: number
   createdAtMs: number
   updatedMs: number
-  window: Window | null
+  window: AttemptWindow | null
   hangs: readonly Hang[]
   /** Not stored: when the record expires, and its place in the heap of those times. */
   expiryMs: number
@@ -169,7 +169,7 @@ const decodeFailure = (fields: FieldReader): Failure => ({
   atMs: fields.int(),
 })
 
-const decodeWindow = (fields: FieldReader): Window => ({
+const decodeWindow = (fields: FieldReader): AttemptWindow => ({
   id: fields.int(),
   endMs: fields.int(),
   attemptsMax: fields.int(),

@@ -14,7 +14,7 @@
  */
 import type { AttemptOptions, EventCause, JobHeld } from '@leasehold/protocol'
 import type { State } from '../state.js'
-import type { OutcomeRecord, Window } from './record.js'
+import type { AttemptWindow, OutcomeRecord } from './record.js'
 
 const RETRY_MS = { first: 1_000, max: 30_000 }
 /** A holder whose attempt failed waits this much longer. Waiting clients ask at least twice in that time. */
@@ -23,7 +23,7 @@ const OTHERS_FIRST_MS = 5_000
 const CALLERS_MS = 10_000
 const FAILED_HOLDERS_MAX = 4
 
-export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }: AttemptOptions): Window => ({
+export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }: AttemptOptions): AttemptWindow => ({
   id,
   endMs: state.time.nowMs + atLeastMs,
   attemptsMax: attempts!,

@@ -27,7 +27,7 @@ import {
 } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
 
-interface Window extends CalendarWindow {
+interface UsageWindow extends CalendarWindow {
   readonly quota: string
   readonly opened: { readonly atMs: number; readonly timeMs: number } | null
   readonly isRecorded: boolean
@@ -40,7 +40,7 @@ interface Window extends CalendarWindow {
 
 interface Counter {
   readonly key: string
-  readonly window: Window
+  readonly window: UsageWindow
   used: number
   granted: number
   cleared: number
@@ -96,7 +96,7 @@ export class AllowanceModel {
   change: QuotaChange | null = null
   readonly #leftovers = new Map<string, Assigned & { readonly dropMs: number }>()
   readonly #limits: MachineLimits
-  #windows: Window[] = []
+  #windows: UsageWindow[] = []
   #counters: Counter[] = []
   /** Oldest first. A request is remembered until 110% of the retention time after its group's first. */
   #requests: { table: Table; id: number; groupMs: number; outcome: UsageOutcome | null; attempt: number }[] = []
@@ -225,7 +225,7 @@ export class AllowanceModel {
     return true
   }
 
-  #readableUntilMs({ per, endMs }: Window): number {
+  #readableUntilMs({ per, endMs }: UsageWindow): number {
     return this.isRecording && per === 'month' ? endMs + this.#limits.usageKeptMs : 0
   }
 
