@@ -7,7 +7,7 @@
 import type { Clock } from '../../ports/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Take } from '../take/take.js'
-import { roomIn, type Standing, timeUntilRoom } from './standing.js'
+import { type AllowanceStatus, roomIn, timeUntilRoom } from './status.js'
 
 interface Queue {
   readonly takes: Set<Take>
@@ -20,14 +20,14 @@ interface Queue {
 interface WindowQueuesDeps {
   readonly clock: Clock
   /** Null if the take is no longer valid or counted, or cannot be dated. */
-  standingOf(take: Take): Standing | null
+  statusOf(take: Take): AllowanceStatus | null
   /** Starts the take over. */
   wake(take: Take): void
   /** See `OpenTakes.defer`. */
   defer(work: () => void): void
 }
 
-/** The takes of one queue have the same standing, apart from their costs. */
+/** The takes of one queue have the same status, apart from their costs. */
 function idOf({ items }: Take): string {
   const { quota, key, plan = '' } = items[0]!
   return `${quota}\n${plan}\n${key}`
@@ -43,7 +43,7 @@ export class WindowQueues {
   }
 
   /** `dueMs` is when its next window opens. */
-  add(take: Take, { dated }: Standing, dueMs: number): void {
+  add(take: Take, { dated }: AllowanceStatus, dueMs: number): void {
     const queue = this.#queues.get(idOf(take)) ?? { takes: new Set<Take>(), version: dated.version, isDue: false }
     this.#queues.set(idOf(take), queue)
     queue.takes.add(take)
@@ -79,15 +79,15 @@ export class WindowQueues {
   }
 
   #check(queue: Queue): void {
-    const { clock, standingOf, wake } = this.#deps
+    const { clock, statusOf, wake } = this.#deps
     queue.isDue = false
     const [first] = queue.takes
     if (first === undefined) return
-    const standing = standingOf(first)
-    const isSame = standing?.dated.version === queue.version
-    queue.version = standing?.dated.version ?? 0
+    const status = statusOf(first)
+    const isSame = status?.dated.version === queue.version
+    queue.version = status?.dated.version ?? 0
     const nowMs = clock.monotonicMs()
-    let room = standing === null ? 0 : roomIn(standing)
+    let room = status === null ? 0 : roomIn(status)
     let nextMs = Number.POSITIVE_INFINITY
     const takes = isSame && room === 0 ? queue.takes : [...queue.takes].sort((a, b) => a.sinceMs - b.sinceMs)
     for (const take of takes) {
@@ -96,7 +96,7 @@ export class WindowQueues {
       const fits = needed <= room
       if (fits) room -= item.cost
       if (take.stage !== 'window') continue
-      const dueMs = isSame ? nowMs + timeUntilRoom(standing, needed) : Number.POSITIVE_INFINITY
+      const dueMs = isSame ? nowMs + timeUntilRoom(status, needed) : Number.POSITIVE_INFINITY
       if (fits || dueMs >= take.untilMs) wake(take)
       else nextMs = Math.min(nextMs, dueMs > nowMs ? dueMs : take.untilMs)
     }

@@ -30,14 +30,14 @@ import type { Clock, Telemetry } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { allowancesIn, countedAdmission, countedDenial, ratesIn, renewalMs } from '../allowances/key-state.js'
 import {
+  type AllowanceStatus,
   allowancesOf,
   isShort,
   NOT_COUNTED,
   roomIn,
-  type Standing,
-  standingsOf,
+  statusesOf,
   timeUntilRoom,
-} from '../allowances/standing.js'
+} from '../allowances/status.js'
 import { NO_FINGERPRINT, type UsageLog } from '../allowances/usage-log.js'
 import { WindowQueues } from '../allowances/window-queues.js'
 import { type CatchUps, mayAnswerFrom, mayBeOutdated } from '../freshness.js'
@@ -99,7 +99,7 @@ export class TakePath {
     this.#decisions = new RateDecisions(deps.replica, deps.replies, deps.rates)
     this.#windows = new WindowQueues({
       clock: deps.clock,
-      standingOf: (take) => this.#standingOf(take, take.items[0]!),
+      statusOf: (take) => this.#statusOf(take, take.items[0]!),
       wake: (take) => this.#wake(take),
       defer: (work) => deps.open.defer(work),
     })
@@ -173,26 +173,26 @@ export class TakePath {
       this.#catchUp(take, () => this.#validate(take))
     else if (abandoned) this.#reject(take, take.outage ?? ABANDONED)
     else {
-      const standings = standingsOf(replica, log, take.items, take.isUpTo)
-      if ('code' in standings) this.#fail(take, standings, null)
-      else if (take.isRead) this.#read(take, standings[0])
-      else if (standings.some(isShort)) this.#lackAllowance(take, standings.find(isShort)!, nowMs)
+      const statuses = statusesOf(replica, log, take.items, take.isUpTo)
+      if ('code' in statuses) this.#fail(take, statuses, null)
+      else if (take.isRead) this.#read(take, statuses[0])
+      else if (statuses.some(isShort)) this.#lackAllowance(take, statuses.find(isShort)!, nowMs)
       else if (log.isFull && !take.hasWaited) this.#reject(take, TOO_MANY_WAITING)
-      else this.#holdRates(take, standings, nowMs)
+      else this.#holdRates(take, statuses, nowMs)
     }
   }
 
   /** The take waits for the allowance's next window if that is soon enough, and is denied otherwise. */
-  #lackAllowance(take: Take, standing: Standing, nowMs: number): void {
-    const dueMs = nowMs + timeUntilRoom(standing, standing.needed)
-    if (dueMs < take.untilMs) this.#windows.add(take, standing, dueMs)
+  #lackAllowance(take: Take, status: AllowanceStatus, nowMs: number): void {
+    const dueMs = nowMs + timeUntilRoom(status, status.needed)
+    if (dueMs < take.untilMs) this.#windows.add(take, status, dueMs)
     else if (!this.#isCurrent(take, nowMs)) this.#catchUp(take, () => this.#validate(take))
     else {
-      const { item } = standing
+      const { item } = status
       this.#deps.rates.recordDemand(item, nowMs)
       this.#beforeDenial(take, () =>
         this.#peekRates(take, { ...item, cost: take.leastOf(item) }, TAKE.peek, (rates, decision) =>
-          this.#decide(take, this.#countedDenial(item, decision, [...rates, ...allowancesOf(standing)])),
+          this.#decide(take, this.#countedDenial(item, decision, [...rates, ...allowancesOf(status)])),
         ),
       )
     }
@@ -200,11 +200,11 @@ export class TakePath {
 
   // 3. Hold rates
 
-  #holdRates(take: Take, standings: readonly Standing[], nowMs: number): void {
+  #holdRates(take: Take, statuses: readonly AllowanceStatus[], nowMs: number): void {
     const { log, rates } = this.#deps
     let { items } = take
-    if (standings.length > 0) {
-      for (const { dated } of standings) {
+    if (statuses.length > 0) {
+      for (const { dated } of statuses) {
         const rejection = log.checkRoom(dated)
         if (rejection === null) continue
         this.#fail(take, rejection, null)
@@ -213,18 +213,18 @@ export class TakePath {
       if (items.length === 1 && rates.hasNone(items[0]!, nowMs)) {
         take.request.onTurn?.()
         rates.recordDemand(items[0]!, nowMs)
-        if (!take.ended) this.#commit(take, null, standings)
+        if (!take.ended) this.#commit(take, null, statuses)
         return
       }
-      const room = roomIn(standings[0]!)
+      const room = roomIn(statuses[0]!)
       if (take.isUpTo && room < items[0]!.cost) items = [{ ...items[0]!, cost: room }]
     }
     let isImmediate = true
     const request = newRateRequest(items, take.isUpTo, take.deadlineMs, take.wait, (result) => {
       take.enter('running')
       // While the take waited, a window may have turned, or its quota may have gained allowances, or be gone.
-      const isCounted = standings.length > 0 || (!isImmediate && take.items.some(log.counts))
-      if (isImmediate) this.#afterRates(take, items, result, isCounted, standings, nowMs)
+      const isCounted = statuses.length > 0 || (!isImmediate && take.items.some(log.counts))
+      if (isImmediate) this.#afterRates(take, items, result, isCounted, statuses, nowMs)
       else this.#afterRates(take, items, result, isCounted, null, this.#deps.clock.monotonicMs())
     })
     take.enter('rates', request)
@@ -232,13 +232,13 @@ export class TakePath {
     isImmediate = false
   }
 
-  /** `standings` is null if they may have changed. */
+  /** `statuses` is null if they may have changed. */
   #afterRates(
     take: Take,
     items: readonly TakeItem[],
     result: RateResult,
     isCounted: boolean,
-    standings: readonly Standing[] | null,
+    statuses: readonly AllowanceStatus[] | null,
     nowMs: number,
   ): void {
     const { open, rates } = this.#deps
@@ -258,7 +258,7 @@ export class TakePath {
     else if (decision.reply.how === 'unavailable') this.#decide(take, decision)
     else {
       const held = { admission: decision, items, grant }
-      if (standings !== null || !take.mayWait) this.#commit(take, held, standings)
+      if (statuses !== null || !take.mayWait) this.#commit(take, held, statuses)
       else
         open.wake(
           take,
@@ -271,23 +271,23 @@ export class TakePath {
   // 4. Commit usage
 
   /** `held` is null if the take has no rates. */
-  #commit(take: Take, held: Held | null, known: readonly Standing[] | null): void {
+  #commit(take: Take, held: Held | null, known: readonly AllowanceStatus[] | null): void {
     const { replica, log, validator } = this.#deps
     if (known === null) take.items = validator.clampItems(take.request)
     const isInvalid = known === null && validator.validate(take.items) !== null
-    const standings = isInvalid ? NOT_COUNTED : (known ?? standingsOf(replica, log, take.items, take.isUpTo))
-    if ('code' in standings) this.#fail(take, standings, held)
-    else if (standings.length === 0 || standings.some(isShort)) {
+    const statuses = isInvalid ? NOT_COUNTED : (known ?? statusesOf(replica, log, take.items, take.isUpTo))
+    if ('code' in statuses) this.#fail(take, statuses, held)
+    else if (statuses.length === 0 || statuses.some(isShort)) {
       this.#returnRates(held)
       this.#validate(take)
     } else {
       const tokens = take.isUpTo ? held?.admission.reply.taken : undefined
-      const items = standings.map(({ dated }) => (tokens === undefined ? dated : { ...dated, tokens }))
+      const items = statuses.map(({ dated }) => (tokens === undefined ? dated : { ...dated, tokens }))
       this.#submit(take, this.#usageTake(take, items), (outcome) => {
         if ('code' in outcome) this.#fail(take, outcome, held)
         else if (outcome.outcome === 'done' && !outcome.replayed)
           this.#keepRates(take, held, { items, outcome }, () =>
-            this.#admitCounted(take, held, standings[0]!.item, outcome),
+            this.#admitCounted(take, held, statuses[0]!.item, outcome),
           )
         else {
           this.#returnRates(held)
@@ -366,10 +366,10 @@ export class TakePath {
 
   #withAllowances(take: Take, rates: Admission): Admission {
     const { item, reply } = rates
-    const standing = this.#standingOf(take, item)
-    if (standing === null) return rates
-    const limits = [...this.#ratesIn(item, rates), ...allowancesOf(standing, 0)]
-    return countedAdmission(item, reply, standing.shadow, limits, reply)
+    const status = this.#statusOf(take, item)
+    if (status === null) return rates
+    const limits = [...this.#ratesIn(item, rates), ...allowancesOf(status, 0)]
+    return countedAdmission(item, reply, status.shadow, limits, reply)
   }
 
   #reject(take: Take, rejection: Rejection): void {
@@ -391,8 +391,8 @@ export class TakePath {
     else this.#returnRates(held)
     if (typeof ruling === 'string') {
       const item = items[0]!
-      const standing = this.#standingOf(take, item)
-      const limits = [...this.#ratesIn(item, held?.admission), ...(standing ? allowancesOf(standing, 0) : [])]
+      const status = this.#statusOf(take, item)
+      const limits = [...this.#ratesIn(item, held?.admission), ...(status ? allowancesOf(status, 0) : [])]
       const taken = take.isRead ? 0 : (held?.admission.reply.taken ?? item.cost)
       this.#decide(take, countedAdmission(item, { taken, how: ruling }, this.#isShadow(item), limits, null))
     } else if (ruling === null || mayBeCharged) this.#reject(take, rejection)
@@ -419,10 +419,10 @@ export class TakePath {
 
   #denyByRates(take: Take, denial: Denial): void {
     const item = take.items.find(({ quota, key }) => quota === denial.reply.quota && key === denial.item.key)
-    const standing = item && this.#standingOf(take, item)
-    if (!standing) this.#decide(take, denial)
+    const status = item && this.#statusOf(take, item)
+    if (!status) this.#decide(take, denial)
     else
-      this.#decide(take, this.#countedDenial(item, denial, [...this.#ratesIn(item, denial), ...allowancesOf(standing)]))
+      this.#decide(take, this.#countedDenial(item, denial, [...this.#ratesIn(item, denial), ...allowancesOf(status)]))
   }
 
   /** `rates` is what the item's rates say, which may be a denial too. */
@@ -433,33 +433,33 @@ export class TakePath {
 
   // Peeks and checks
 
-  /** `standing` is undefined if the item's usage is not counted. */
-  #read(take: Take, standing: Standing | undefined): void {
+  /** `status` is undefined if the item's usage is not counted. */
+  #read(take: Take, status: AllowanceStatus | undefined): void {
     const { mode } = take.request
     const item = take.items[0]!
-    if (standing === undefined) {
+    if (status === undefined) {
       this.#askRates(take, item, mode, (decision) => this.#decide(take, decision))
       return
     }
-    const allowances = allowancesOf(standing)
+    const allowances = allowancesOf(status)
     const isDenied = allowances.some(isExhausted)
     if (take.outage !== null && (mode === TAKE.peek || !isDenied)) {
       this.#fail(take, take.outage, null)
       return
     }
-    const usage = take.request.withUsage ? this.#deps.replica.state.currentUsage(standing.dated) : undefined
+    const usage = take.request.withUsage ? this.#deps.replica.state.currentUsage(status.dated) : undefined
     const decide = (read: Admission | Denial): void => {
       if (usage !== undefined) Object.assign(read.reply, { usage })
       this.#decide(take, read)
     }
     this.#peekRates(take, item, mode, (rates, decision) => {
       const limits = [...rates, ...allowances]
-      if (decision?.outcome === 'denied' || (isDenied && !standing.shadow))
+      if (decision?.outcome === 'denied' || (isDenied && !status.shadow))
         decide(this.#countedDenial(item, decision, limits))
       else if (decision?.outcome === 'failed') this.#decide(take, decision)
       else {
         const how = isDenied ? 'shadow' : (decision?.reply.how ?? 'key')
-        decide(countedAdmission(item, { taken: 0, how }, standing.shadow, limits, decision?.reply ?? null))
+        decide(countedAdmission(item, { taken: 0, how }, status.shadow, limits, decision?.reply ?? null))
       }
     })
   }
@@ -539,10 +539,10 @@ export class TakePath {
   #replay(take: Take, { taken, atMs, estimate }: UsageOutcome): void {
     const item = take.items[0]!
     const admit = (rates: readonly LimitState[]): void => {
-      const standing = this.#standingOf(take, item)
+      const status = this.#statusOf(take, item)
       const limits = [
         ...rates.map((rate) => ({ ...rate, exhausted: false })),
-        ...(standing ? allowancesOf(standing, 0) : []),
+        ...(status ? allowancesOf(status, 0) : []),
       ]
       const admitted = {
         taken: take.isUpTo ? taken : item.cost,
@@ -606,10 +606,10 @@ export class TakePath {
   // The state of an item
 
   /** Null if the take is invalid, or the item's usage is not counted or cannot be dated. */
-  #standingOf({ items, isUpTo }: Take, item: TakeItem): Standing | null {
+  #statusOf({ items, isUpTo }: Take, item: TakeItem): AllowanceStatus | null {
     const { replica, log, validator } = this.#deps
-    const standings = validator.validate(items) ?? standingsOf(replica, log, items, isUpTo)
-    return 'code' in standings ? null : (standings.find((one) => one.item === item) ?? null)
+    const statuses = validator.validate(items) ?? statusesOf(replica, log, items, isUpTo)
+    return 'code' in statuses ? null : (statuses.find((one) => one.item === item) ?? null)
   }
 
   #ratesIn(item: TakeItem, decision: Decision | null | undefined): readonly LimitState[] {

@@ -1,4 +1,4 @@
-/** Where the items of a take stand against their allowances, by the usage that this member has applied. */
+/** The status of a take's items against their allowances, from the usage that this member has applied. */
 import type { LimitState, TakeItem, UsageItem, WindowUsage } from '@leasehold/protocol'
 import { type Replica, tokensBefore, tokensLeft } from '../../replica/index.js'
 import type { Rejection } from '../replies.js'
@@ -6,7 +6,7 @@ import { allowancesIn } from './key-state.js'
 import type { UsageLog } from './usage-log.js'
 
 /** The usage of one item. */
-export interface Standing {
+export interface AllowanceStatus {
   readonly item: TakeItem
   readonly dated: UsageItem
   readonly usage: readonly WindowUsage[]
@@ -15,16 +15,16 @@ export interface Standing {
   readonly shadow: boolean
 }
 
-export const NOT_COUNTED: readonly Standing[] = []
+export const NOT_COUNTED: readonly AllowanceStatus[] = []
 
-/** One standing for each valid item whose usage is counted. */
-export function standingsOf(
+/** One status for each valid item whose usage is counted. */
+export function statusesOf(
   { state }: Replica,
   log: UsageLog,
   items: readonly TakeItem[],
   upTo: boolean,
-): readonly Standing[] | Rejection {
-  const standings: Standing[] = []
+): readonly AllowanceStatus[] | Rejection {
+  const statuses: AllowanceStatus[] = []
   const all: UsageItem[] = []
   for (const item of items) {
     if (!log.counts(item)) continue
@@ -32,23 +32,24 @@ export function standingsOf(
     if ('code' in dated) return dated
     const needed = (upTo ? 1 : item.cost) + tokensBefore(all, all.push(dated) - 1)
     const { shadow } = state.quota(item.quota)!.spec
-    standings.push({ item, dated, usage: state.usageOf(dated), needed, shadow })
+    statuses.push({ item, dated, usage: state.usageOf(dated), needed, shadow })
   }
-  return standings
+  return statuses
 }
 
 /** The tokens that the allowances still admit. */
-export const roomIn = ({ usage, shadow }: Standing): number => (shadow ? Number.POSITIVE_INFINITY : tokensLeft(usage))
+export const roomIn = ({ usage, shadow }: AllowanceStatus): number =>
+  shadow ? Number.POSITIVE_INFINITY : tokensLeft(usage)
 
-export const isShort = (standing: Standing): boolean => roomIn(standing) < standing.needed
+export const isShort = (status: AllowanceStatus): boolean => roomIn(status) < status.needed
 
 /** Those with fewer than `needed` tokens are marked as exhausted. */
-export function allowancesOf({ usage, dated, needed }: Standing, tokens = needed): readonly LimitState[] {
+export function allowancesOf({ usage, dated, needed }: AllowanceStatus, tokens = needed): readonly LimitState[] {
   return allowancesIn(usage, dated.atMs, tokens)
 }
 
 /** The time until new windows have `needed` tokens: 0 if the current ones do, and Infinity if no window ever will. */
-export function timeUntilRoom({ usage, dated }: Standing, needed: number): number {
+export function timeUntilRoom({ usage, dated }: AllowanceStatus, needed: number): number {
   let ms = 0
   for (const { limit, used, endMs } of usage) {
     if (limit === null || limit - used >= needed) continue
