@@ -1,6 +1,6 @@
 /** Measures shuffle sharding: assignments per second, client lookup cost, and the tenants moved when a worker joins. */
 import { createClient } from '@leasehold/client'
-import { type Card, Deck, WORKER } from '@leasehold/protocol'
+import { type Card, Sharder, WORKER } from '@leasehold/protocol'
 import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -15,11 +15,11 @@ const fleet = (count: number): Card[] =>
 
 /** Computes every tenant's shard in sequence, as a service would at startup. */
 function measureAssignments(workers: number, tenants: number): { perS: number; ms: number } {
-  const deck = new Deck(fleet(workers), 4, 2)
-  for (let i = 0; i < 2_000; i++) deck.shardOf(`warm-${i}`)
+  const sharder = new Sharder(fleet(workers), 4, 2)
+  for (let i = 0; i < 2_000; i++) sharder.shardOf(`warm-${i}`)
   const startMs = performance.now()
   let members = 0
-  for (let i = 0; i < tenants; i++) members += deck.shardOf(`tenant-${i}`).members.length
+  for (let i = 0; i < tenants; i++) members += sharder.shardOf(`tenant-${i}`).members.length
   const ms = performance.now() - startMs
   if (members !== 4 * tenants) throw new Error(`${members} members for ${tenants} tenants`)
   return { perS: (tenants * 1_000) / ms, ms }
@@ -27,7 +27,7 @@ function measureAssignments(workers: number, tenants: number): { perS: number; m
 
 /** Measures how many tenants' shards change when a worker joins, and by how many workers at most. */
 function measureJoin(tenants: number): Figure[] {
-  const [before, after] = [new Deck(fleet(100), 4, 2), new Deck(fleet(101), 4, 2)]
+  const [before, after] = [new Sharder(fleet(100), 4, 2), new Sharder(fleet(101), 4, 2)]
   let [moved, most] = [0, 0]
   for (let i = 0; i < tenants; i++) {
     const was = new Set(before.shardOf(`tenant-${i}`).members)

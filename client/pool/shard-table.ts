@@ -9,7 +9,6 @@ import {
   checkInteger,
   checkName,
   checkTenant,
-  Deck,
   LIMITS,
   lookbackOf,
   NO_HISTORY,
@@ -17,6 +16,7 @@ import {
   type PoolMap,
   type PoolWorker,
   REMOVED,
+  Sharder,
   shardSizeOf,
   targetsOf,
   WORKER,
@@ -27,8 +27,8 @@ import { checked } from '../errors.js'
 import type { PoolShard, ShardOptions, ShardWorker } from './types.js'
 
 const TENANTS_MAX = 10_000
-/** The number of decks cached for layers and sizes other than the pool's own. */
-const DECKS_MAX = LIMITS.shardSizeMax
+/** The number of sharders cached for layers and sizes other than the pool's own. */
+const SHARDERS_MAX = LIMITS.shardSizeMax
 
 /** The part of `LRUCache` in use. Its own type would make the client's declarations depend on Node's. */
 interface Lru {
@@ -64,7 +64,7 @@ export class ShardTable {
   readonly map: PoolMap
   readonly #rows: readonly Row[]
   readonly #indexes: ReadonlyMap<string, number>
-  /** The rows that are not REMOVED. Decks return indexes into this. */
+  /** The rows that are not REMOVED. Sharders return indexes into this. */
   #cards: readonly Row[] = []
   /** The public form of each card. */
   #workers: readonly ShardWorker[] = []
@@ -73,8 +73,8 @@ export class ShardTable {
   #stale = true
   readonly #cache: ShardCache
   /** For the pool's own size and no layer. Built on first use. */
-  #deck: Deck | null = null
-  readonly #decks = new LRUCache<string, Deck>({ max: DECKS_MAX })
+  #sharder: Sharder | null = null
+  readonly #sharders = new LRUCache<string, Sharder>({ max: SHARDERS_MAX })
   /** The map's history, plus what state frames have shown since. */
   #history: PoolHistory
   /** The next cluster time at which a change leaves the lookback window. */
@@ -169,8 +169,12 @@ export class ShardTable {
   #plain(tenant: string): PoolShard {
     checked(() => checkTenant(tenant))
     const size = shardSizeOf(this.map, tenant)
-    this.#deck ??= this.#newDeck('', this.map.spec.shardSize)
-    const shard = this.#deal(size === this.map.spec.shardSize ? this.#deck : this.#deckFor('', size), tenant, size)
+    this.#sharder ??= this.#newSharder('', this.map.spec.shardSize)
+    const shard = this.#deal(
+      size === this.map.spec.shardSize ? this.#sharder : this.#sharderFor('', size),
+      tenant,
+      size,
+    )
     this.#cache.plain.set(tenant, shard)
     return shard
   }
@@ -192,13 +196,13 @@ export class ShardTable {
     })
     const shard = lookback
       ? this.#lookback(tenant, layer, options.size, clusterMs)
-      : this.#deal(this.#deckFor(layer, size), tenant, size)
+      : this.#deal(this.#sharderFor(layer, size), tenant, size)
     this.#cache.others.set(key, shard)
     return shard
   }
 
-  #deal(deck: Deck, tenant: string, size: number): PoolShard {
-    const dealt = deck.shardOf(tenant)
+  #deal(sharder: Sharder, tenant: string, size: number): PoolShard {
+    const dealt = sharder.shardOf(tenant)
     const targets = targetsOf(dealt, this.#cards, size + this.map.spec.replacementsMax, this.#servingCount)
     return this.#shard(upFirst(targets.map((at) => this.#workers[at]!)), dealt)
   }
@@ -231,18 +235,18 @@ export class ShardTable {
     return { workers, version: this.map.version, short, uneven, stale }
   }
 
-  #deckFor(layer: string, size: number): Deck {
+  #sharderFor(layer: string, size: number): Sharder {
     const key = `${layer} ${size}`
-    let deck = this.#decks.get(key)
-    if (deck === undefined) {
-      deck = this.#newDeck(layer, size)
-      this.#decks.set(key, deck)
+    let sharder = this.#sharders.get(key)
+    if (sharder === undefined) {
+      sharder = this.#newSharder(layer, size)
+      this.#sharders.set(key, sharder)
     }
-    return deck
+    return sharder
   }
 
-  #newDeck(layer: string, size: number): Deck {
-    return new Deck(this.#cards, size, this.map.spec.replacementsMax, layer)
+  #newSharder(layer: string, size: number): Sharder {
+    return new Sharder(this.#cards, size, this.map.spec.replacementsMax, layer)
   }
 
   /** Recomputes or drops everything that is derived from the states. */
@@ -250,8 +254,8 @@ export class ShardTable {
     this.#cards = this.#rows.filter(({ state }) => state !== REMOVED)
     this.#workers = this.#cards.map(toShardWorker)
     this.#servingCount = this.#cards.filter(({ state }) => isServing(state)).length
-    this.#deck = null
-    this.#decks.clear()
+    this.#sharder = null
+    this.#sharders.clear()
     this.#cache.clear()
   }
 }

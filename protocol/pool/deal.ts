@@ -38,7 +38,7 @@ export interface Zone {
 }
 
 /** Computes shards for one version of a pool map. Precomputes everything that does not depend on the tenant. */
-export class Deck {
+export class Sharder {
   readonly #cards: readonly Card[]
   readonly #size: number
   readonly #zones: readonly Zone[]
@@ -151,9 +151,9 @@ export function targetsOf(
   return others.length > 0 ? others : members
 }
 
-/** Creates the deck for a pool map. */
-export const deckOf = ({ workers, spec }: Pick<PoolMap, 'workers' | 'spec'>, layer = ''): Deck =>
-  new Deck(workers, spec.shardSize, spec.replacementsMax, layer)
+/** Creates the sharder for a pool map. */
+export const sharderOf = ({ workers, spec }: Pick<PoolMap, 'workers' | 'spec'>, layer = ''): Sharder =>
+  new Sharder(workers, spec.shardSize, spec.replacementsMax, layer)
 
 /** Groups workers by zone, sorted by zone name. */
 export function zonesOf(cards: readonly Card[]): Zone[] {

@@ -111,7 +111,7 @@ for (let bytes = HEAP.smallestBytes; bytes <= 65_536 * MIB; bytes *= 2) assertHe
 /** Each cache's share of their budget, and the size of an entry with the longest key. */
 const CACHES = {
   jwts: { share: 0.07 },
-  decks: { share: 0.04 },
+  sharders: { share: 0.04 },
   keyAccounts: { share: 0.08, entryBytes: 1_280 },
   adjustmentIds: { share: 0.49, entryBytes: 72 },
   topKeys: { share: 0.13, entryBytes: 600 },
@@ -138,7 +138,7 @@ export function quotaCacheSizes({ caches }: HeapBudgets): QuotaCacheSizes {
 
 export const jwtCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.jwts.share)
 
-export const deckCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.decks.share)
+export const sharderCacheBytes = ({ caches }: HeapBudgets): number => Math.floor(caches * CACHES.sharders.share)
 
 /** Connections over the limit, and as many TLS handshakes, may exceed their part of the budget by 1/32 of it. */
 export function connectionsOverMax({ clients }: HeapBudgets): number {

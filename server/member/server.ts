@@ -40,12 +40,12 @@ import { monitorEventLoop } from './event-loop-stall.js'
 import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
 import {
   connectionsOverMax,
-  deckCacheBytes,
   type HeapBudgets,
   heapBudgets,
   jwtCacheBytes,
   lendableBytes,
   quotaCacheSizes,
+  sharderCacheBytes,
 } from './heap-budgets.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
@@ -223,7 +223,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     disk,
     quotaKeysMax: config.quotaKeysMax,
     quotaMemory: { takeBytesMax: budgets.takes, caches: quotaCacheSizes(budgets) },
-    intakeLimits: { clientBytesMax: budgets.clients, deckBytesMax: deckCacheBytes(budgets) },
+    intakeLimits: { clientBytesMax: budgets.clients, sharderBytesMax: sharderCacheBytes(budgets) },
     lendableBytes: lendableBytes(budgets),
     ...shared,
   })

@@ -1,6 +1,6 @@
 /** Shuffle sharding: properties over generated fleets, and statistics checked against their formulas. */
 import assert from 'node:assert/strict'
-import { type Card, Deck, WORKER } from '@leasehold/protocol'
+import { type Card, Sharder, WORKER } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import fc from '../support/fast-check.js'
 
@@ -25,7 +25,7 @@ const size = fc.integer({ min: 1, max: 8 })
 
 /** The IDs of the tenant's workers. */
 function shard(cards: readonly Card[], tenant: string, k: number, replacementsMax = 2, layer = ''): string[] {
-  return new Deck(cards, k, replacementsMax, layer).shardOf(tenant).members.map((at) => cards[at]!.id)
+  return new Sharder(cards, k, replacementsMax, layer).shardOf(tenant).members.map((at) => cards[at]!.id)
 }
 
 /** Members of `now` that are not in `before`. */
@@ -38,7 +38,7 @@ t.test('a shard has k workers, or all of them and the short flag', async (t) => 
   assertProperty(
     t,
     fc.property(aFleet, aTenant, size, (cards, tenant, k) => {
-      const { members, short } = new Deck(cards, k, 2).shardOf(tenant)
+      const { members, short } = new Sharder(cards, k, 2).shardOf(tenant)
       assert.equal(new Set(members).size, Math.min(k, cards.length))
       assert.equal(short, cards.length < k)
     }),
@@ -85,7 +85,7 @@ t.test('a larger shard contains the smaller one, and zones are balanced until on
   assertProperty(
     t,
     fc.property(aFleet, aTenant, size, (cards, tenant, k) => {
-      const { members, uneven } = new Deck(cards, k, 2).shardOf(tenant)
+      const { members, uneven } = new Sharder(cards, k, 2).shardOf(tenant)
       assert.deepEqual(
         members.map((at) => cards[at]!.id),
         shard(cards, tenant, k + 1).slice(0, k),
@@ -104,9 +104,9 @@ t.test('a shard does not depend on the order of workers or on earlier lookups', 
   assertProperty(
     t,
     fc.property(aFleet, aTenant, aTenant, size, (cards, tenant, other, k) => {
-      const deck = new Deck(cards.toReversed(), k, 2)
-      deck.shardOf(other)
-      const ids = deck.shardOf(tenant).members.map((at) => cards.toReversed()[at]!.id)
+      const sharder = new Sharder(cards.toReversed(), k, 2)
+      sharder.shardOf(other)
+      const ids = sharder.shardOf(tenant).members.map((at) => cards.toReversed()[at]!.id)
       assert.deepEqual(ids, shard(cards, tenant, k))
     }),
   )
@@ -130,11 +130,11 @@ function choose(n: number, k: number): number {
 
 t.test('the overlap of two tenants follows the hypergeometric distribution', async (t) => {
   const [n, k, pairs] = [20, 4, 20_000]
-  const deck = new Deck(fleet(n), k, 0)
+  const sharder = new Sharder(fleet(n), k, 0)
   const seen = new Array<number>(k + 1).fill(0)
   for (let i = 0; i < pairs; i++) {
-    const one = deck.shardOf(`one-${i}`).members
-    const other = deck.shardOf(`other-${i}`).members
+    const one = sharder.shardOf(`one-${i}`).members
+    const other = sharder.shardOf(`other-${i}`).members
     seen[one.filter((member) => other.includes(member)).length]!++
   }
   for (let o = 0; o <= k; o++) {
@@ -147,9 +147,9 @@ t.test('the overlap of two tenants follows the hypergeometric distribution', asy
 t.test('tenants are spread over workers in proportion to weight', async (t) => {
   const [n, k, tenants] = [20, 4, 10_000]
   const counts = (cards: readonly Card[], size: number) => {
-    const deck = new Deck(cards, size, 2)
+    const sharder = new Sharder(cards, size, 2)
     const counted = new Array<number>(cards.length).fill(0)
-    for (let i = 0; i < tenants; i++) for (const member of deck.shardOf(`tenant-${i}`).members) counted[member]!++
+    for (let i = 0; i < tenants; i++) for (const member of sharder.shardOf(`tenant-${i}`).members) counted[member]!++
     return counted
   }
   const mean = (k * tenants) / n

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import {
   type Card,
-  Deck,
   lookbackOf,
   NO_HISTORY,
   POOL_DEFAULTS,
   type PoolMap,
   type PoolWorker,
+  Sharder,
   WORKER,
 } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
@@ -40,7 +40,7 @@ t.test('every shard of the window is in the lookback', async (t) => {
         let nowMs = 1_000_000
         const shard = () => {
           const cards: Card[] = [...workers.values()]
-          return new Deck(cards, k, 2).shardOf(tenant).members.map((at) => cards[at]!.id)
+          return new Sharder(cards, k, 2).shardOf(tenant).members.map((at) => cards[at]!.id)
         }
         for (const { kind, id: n, weight, afterMs } of changes) {
           past.push({ members: shard(), untilMs: nowMs + afterMs })
@@ -83,7 +83,7 @@ t.test('lookback equals the shard if nothing has changed', async (t) => {
     workers,
   }
   for (let i = 0; i < 50; i++) {
-    const { members } = new Deck(workers, 4, 2).shardOf(`t${i}`)
+    const { members } = new Sharder(workers, 4, 2).shardOf(`t${i}`)
     t.same(
       lookbackOf(map, `t${i}`),
       members.toSorted((a, b) => a - b).map((at) => workers[at]),

@@ -66,7 +66,7 @@ export class Intake {
     this.memory = options.memory ?? new ClientMemory(this.limits.clientBytesMax)
     this.spareEntriesLeft = Math.floor((this.memory.ownBytes * this.limits.spareEntriesShare) / CLIENT_BYTES.spareEntry)
     this.requestLog = new RequestLog(options.clock, options.telemetry)
-    this.shards = new TenantShards(options.replica, this.limits.deckBytesMax)
+    this.shards = new TenantShards(options.replica, this.limits.sharderBytesMax)
     this.leaseSearches = new LeaseSearches(options.replica, options.clock, this.limits, this.memory)
   }
 

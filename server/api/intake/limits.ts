@@ -36,8 +36,8 @@ export const INTAKE_LIMITS = {
   searchesQueuedMax: 128,
   searchQueuedMsMax: 5_000,
 
-  /** The size of the cache of decks for shard lookups. A server derives it from its heap. */
-  deckBytesMax: 16_777_216,
+  /** The size of the cache of sharders for shard lookups. A server derives it from its heap. */
+  sharderBytesMax: 16_777_216,
 
   // Range of the `retryAfterMs` of a rejection. It is random, so that clients do not retry together.
   retryAfterMsMin: 25,

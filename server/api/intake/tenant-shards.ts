@@ -1,12 +1,12 @@
 /**
  * Looks up the workers of a tenant. Isolated shards are read from the state. Stateless shards are dealt here, exactly
- * as every client deals them, from a deck that is cached until the pool changes. A full cache drops the pools
+ * as every client deals them, from a sharder that is cached until the pool changes. A full cache drops the pools
  * that it has had longest.
  */
 import {
-  Deck,
   type PoolMap,
   ProtocolError,
+  Sharder,
   type ShardFlag,
   type ShardQuery,
   type ShardView,
@@ -15,29 +15,29 @@ import {
 import { type AppliedState, poolMapBytes, type Replica } from '../../replica/index.js'
 import { INTAKE_LIMITS } from './limits.js'
 
-interface CachedDeck {
+interface CachedSharder {
   /** With `version` and `forgotten`, identifies the pool's state: within a version, workers are only ever forgotten. */
   readonly epoch: number
   readonly version: number
   readonly forgotten: number
   readonly map: PoolMap
   /** By shard size. */
-  readonly decks: Map<number, Deck>
+  readonly sharders: Map<number, Sharder>
   bytes: number
 }
 
-/** A deck has typed arrays for each zone, which hold a few numbers for each worker. */
-function deckBytes({ workers }: PoolMap): number {
+/** A sharder has typed arrays for each zone, which hold a few numbers for each worker. */
+function sharderBytes({ workers }: PoolMap): number {
   return 2_560 + 640 * new Set(workers.map(({ zone }) => zone)).size + 24 * workers.length
 }
 
 export class TenantShards {
   readonly #replica: Pick<Replica, 'state'>
-  readonly #decks = new Map<string, CachedDeck>()
+  readonly #sharders = new Map<string, CachedSharder>()
   readonly #bytesMax: number
   #bytes = 0
 
-  constructor(replica: Pick<Replica, 'state'>, bytesMax: number = INTAKE_LIMITS.deckBytesMax) {
+  constructor(replica: Pick<Replica, 'state'>, bytesMax: number = INTAKE_LIMITS.sharderBytesMax) {
     this.#replica = replica
     this.#bytesMax = bytesMax
   }
@@ -56,47 +56,47 @@ export class TenantShards {
       if (stored !== null) return stored
       throw new ProtocolError('SHARD_NOT_FOUND', `${JSON.stringify(tenant)} has no shard in ${name}: assign one first`)
     }
-    const cached = this.#decks.get(name)
+    const cached = this.#sharders.get(name)
     const isCurrent =
       cached?.epoch === pool.epoch && cached.version === pool.version && cached.forgotten === pool.forgotten
     const entry = isCurrent ? cached : this.#cacheMap(state, name, pool.forgotten)
-    const { map, decks } = entry
+    const { map, sharders } = entry
     const size = shardSizeOf(map, tenant)
-    const deck = decks.get(size) ?? this.#cacheDeck(name, entry, size)
-    const { members, short, uneven } = deck.shardOf(tenant)
+    const sharder = sharders.get(size) ?? this.#cacheSharder(name, entry, size)
+    const { members, short, uneven } = sharder.shardOf(tenant)
     const flags: ShardFlag[] = [...(short ? ['short' as const] : []), ...(uneven ? ['uneven' as const] : [])]
     return { workers: members.map((member) => map.workers[member]!.id), version: pool.version, flags }
   }
 
-  #cacheMap(state: AppliedState, name: string, forgotten: number): CachedDeck {
+  #cacheMap(state: AppliedState, name: string, forgotten: number): CachedSharder {
     const map = state.poolMap(name)!
     const { epoch, version } = map
-    const entry = { epoch, version, forgotten, map, decks: new Map<number, Deck>(), bytes: poolMapBytes(map) }
+    const entry = { epoch, version, forgotten, map, sharders: new Map<number, Sharder>(), bytes: poolMapBytes(map) }
     this.#drop(name)
-    this.#decks.set(name, entry)
+    this.#sharders.set(name, entry)
     this.#bytes += entry.bytes
     return entry
   }
 
-  /** The pool's map and this deck are kept even if they alone exceed the cache's size. */
-  #cacheDeck(name: string, entry: CachedDeck, size: number): Deck {
-    const { map, decks } = entry
-    const bytes = deckBytes(map)
-    for (const other of this.#decks.keys()) {
+  /** The pool's map and this sharder are kept even if they alone exceed the cache's size. */
+  #cacheSharder(name: string, entry: CachedSharder, size: number): Sharder {
+    const { map, sharders } = entry
+    const bytes = sharderBytes(map)
+    for (const other of this.#sharders.keys()) {
       if (this.#bytes + bytes <= this.#bytesMax) break
       if (other !== name) this.#drop(other)
     }
-    const dropped = this.#bytes + bytes > this.#bytesMax ? decks.size : 0
-    if (dropped > 0) decks.clear()
-    const deck = new Deck(map.workers, size, map.spec.replacementsMax)
-    decks.set(size, deck)
+    const dropped = this.#bytes + bytes > this.#bytesMax ? sharders.size : 0
+    if (dropped > 0) sharders.clear()
+    const sharder = new Sharder(map.workers, size, map.spec.replacementsMax)
+    sharders.set(size, sharder)
     entry.bytes += (1 - dropped) * bytes
     this.#bytes += (1 - dropped) * bytes
-    return deck
+    return sharder
   }
 
   #drop(name: string): void {
-    this.#bytes -= this.#decks.get(name)?.bytes ?? 0
-    this.#decks.delete(name)
+    this.#bytes -= this.#sharders.get(name)?.bytes ?? 0
+    this.#sharders.delete(name)
   }
 }

@@ -33,7 +33,7 @@ export interface ServicesSettings {
   readonly quotaMemory?: Pick<QuotasOptions, 'takeBytesMax' | 'caches'> | undefined
   /** Clients may use this much beyond their own budget, less the size of the state and the usage. */
   readonly lendableBytes?: number | undefined
-  /** Overrides. A server sets only `clientBytesMax` and `deckBytesMax`. */
+  /** Overrides. A server sets only `clientBytesMax` and `sharderBytesMax`. */
   readonly intakeLimits?: Partial<IntakeLimits> | undefined
   readonly publishLimits?: Partial<PublishLimits> | undefined
   readonly sessionLimits?: Partial<SessionLimits> | undefined

@@ -2,7 +2,7 @@
  * Explains a tenant's shard: its order of zones, the rendezvous score of each worker dealt to it, and which workers
  * were skipped. The members it reports must always be those of the real deal.
  */
-import { type Card, Draws, deckOf, type PoolMap, type Shard, WORKER, zonesOf } from '@leasehold/protocol'
+import { type Card, Draws, type PoolMap, type Shard, sharderOf, WORKER, zonesOf } from '@leasehold/protocol'
 
 /** `member`: in the shard. `forgotten`: skipped. `spare`: used only when every member is down. */
 type Role = 'member' | 'forgotten' | 'spare'
@@ -26,11 +26,11 @@ interface Explanation extends Pick<Shard, 'short' | 'uneven'> {
 
 export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string): Explanation {
   const { workers } = map
-  const deck = deckOf(map)
-  const { members, short, uneven } = deck.shardOf(tenant)
+  const sharder = sharderOf(map)
+  const { members, short, uneven } = sharder.shardOf(tenant)
   const scores = scoreAll(workers, ({ id }) => id, tenant)
   const rounds = new Map<string, number>()
-  const deal = deck.dealTo(tenant).map((card): DealtWorker => {
+  const deal = sharder.dealTo(tenant).map((card): DealtWorker => {
     const worker = workers[card]!
     const round = (rounds.get(worker.zone) ?? 0) + 1
     rounds.set(worker.zone, round)

@@ -2,7 +2,7 @@
  * Forecasts how a pool's tenants are affected if workers are lost or added, or the shard size changes. Shards are
  * computed from the worker table, as clients do it, so no server is needed.
  */
-import { type Card, Deck, type PoolSpec, WORKER, zonesOf } from '@leasehold/protocol'
+import { type Card, type PoolSpec, Sharder, WORKER, zonesOf } from '@leasehold/protocol'
 import { choose, expectedLoss, expectedOverlap } from './overlap.js'
 import { countMoved, ShardStats } from './shard-stats.js'
 import { addWorkers } from './synthetic.js'
@@ -65,8 +65,8 @@ export interface Forecaster {
 export class StatelessForecaster implements Forecaster {
   readonly #cards: Cards
   readonly #cardsAfter: Cards
-  readonly #deckBefore: Deck
-  readonly #deckAfter: Deck
+  readonly #sharderBefore: Sharder
+  readonly #sharderAfter: Sharder
   readonly #stats: ShardStats
   readonly #shardSize: number
   readonly #lost: ReadonlySet<string>
@@ -77,8 +77,8 @@ export class StatelessForecaster implements Forecaster {
     const survivors = cards.filter(({ id }) => !change.lost.has(id))
     this.#cards = cards
     this.#cardsAfter = addWorkers(survivors, change.added)
-    this.#deckBefore = new Deck(cards, shardSize, replacementsMax)
-    this.#deckAfter = new Deck(this.#cardsAfter, change.shardSize, replacementsMax)
+    this.#sharderBefore = new Sharder(cards, shardSize, replacementsMax)
+    this.#sharderAfter = new Sharder(this.#cardsAfter, change.shardSize, replacementsMax)
     this.#shardSize = shardSize
     this.#lost = change.lost
     this.#stats = new ShardStats(cards.length, shardSize, this.#isLost)
@@ -86,10 +86,10 @@ export class StatelessForecaster implements Forecaster {
   }
 
   add(tenant: string): boolean {
-    const { members } = this.#deckBefore.shardOf(tenant)
+    const { members } = this.#sharderBefore.shardOf(tenant)
     this.#stats.add(members)
     const ids = members.map((card) => this.#cards[card]!.id)
-    const idsAfter = this.#deckAfter.shardOf(tenant).members.map((card) => this.#cardsAfter[card]!.id)
+    const idsAfter = this.#sharderAfter.shardOf(tenant).members.map((card) => this.#cardsAfter[card]!.id)
     this.#moved[countMoved(ids, idsAfter)]!++
     return true
   }

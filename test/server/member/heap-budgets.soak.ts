@@ -95,7 +95,7 @@ const CASES: Readonly<Record<string, Case>> = {
   'quotas with plans': quotas(fills.planQuotas),
   'shared quotas': quotas(fills.sharedQuotas),
   'published pools': { ...clients(fills.publishedPools, 'watches'), uses: ['clients', 'state'] },
-  decks: { fill: fills.decks, uses: ['state', 'caches'], rejection: null },
+  sharders: { fill: fills.sharders, uses: ['state', 'caches'], rejection: null },
   searches: {
     fill: fills.searches,
     uses: ['clients', 'state'],

@@ -7,10 +7,10 @@ import {
   checkName,
   checkTenant,
   checkZone,
-  deckOf,
   OP,
   type PoolMap,
   ProtocolError,
+  sharderOf,
   WORKER,
   zonesOf,
 } from '@leasehold/protocol'
@@ -116,8 +116,8 @@ async function visitShards(
 type Shards = Generator<readonly [tenant: string, members: readonly number[]], void>
 
 function* computedShards(map: PoolMap, sample: number): Shards {
-  const deck = deckOf(map)
-  for (const tenant of syntheticTenants(sample)) yield [tenant, deck.shardOf(tenant).members]
+  const sharder = sharderOf(map)
+  for (const tenant of syntheticTenants(sample)) yield [tenant, sharder.shardOf(tenant).members]
 }
 
 /** Reads `replica.state` for each page, because the state may be replaced while the caller yields. */

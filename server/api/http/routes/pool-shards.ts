@@ -4,13 +4,13 @@ import {
   type Card,
   checkName,
   checkTenant,
-  Deck,
   LIMITS,
   lookbackOf,
   OP,
   OPERATIONS,
   type PoolMap,
   ProtocolError,
+  Sharder,
   type ShardFlag,
   type ShardView,
   shardSizeOf,
@@ -156,7 +156,7 @@ function findTargets(
     const found = lookbackOf(map, tenant, layer, options.size)
     return { workers: found, flags: countServing(found) < size ? ['short'] : [] }
   }
-  const dealt = new Deck(workers, size, spec.replacementsMax, layer).shardOf(tenant)
+  const dealt = new Sharder(workers, size, spec.replacementsMax, layer).shardOf(tenant)
   const targets = targetsOf(dealt, workers, size + spec.replacementsMax, countServing(workers))
   return {
     workers: targets.map((at) => workers[at]!),

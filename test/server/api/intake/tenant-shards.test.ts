@@ -1,4 +1,4 @@
-import { deckOf, NO_PEAK, type PoolMap, type PoolView, type ShardView, WORKER } from '@leasehold/protocol'
+import { NO_PEAK, type PoolMap, type PoolView, type ShardView, sharderOf, WORKER } from '@leasehold/protocol'
 import { TenantShards } from '@leasehold/server/intake'
 import t from '#tap'
 import { EmptyState } from '../../../support/empty-state.js'
@@ -36,7 +36,7 @@ t.test('a member deals the same shards as a client, from the current pool', asyn
   const state = new State()
   const shards = new TenantShards({ state })
   const dealt = (map: PoolMap, tenant: string) =>
-    deckOf(map)
+    sharderOf(map)
       .shardOf(tenant)
       .members.map((at) => map.workers[at]!.id)
   const checkAgainst = (map: PoolMap) => {
@@ -46,7 +46,7 @@ t.test('a member deals the same shards as a client, from the current pool', asyn
     }
   }
   checkAgainst(poolMap())
-  t.equal(state.mapReads, 1, 'the deck is built once')
+  t.equal(state.mapReads, 1, 'the sharder is built once')
   const gone = dealt(poolMap(), 'x')[0]!
   checkAgainst(
     poolMap({ workers: workers(12).map((one) => (one.id === gone ? { ...one, state: WORKER.forgotten } : one)) }),
@@ -68,7 +68,7 @@ t.test('isolated shards are returned as stored, and a missing pool or shard is a
   t.throws(() => shards.find({ name: 'ingest', tenant: 'b' }), { code: 'SHARD_NOT_FOUND' })
 })
 
-t.test('only the decks of the most recent pools are cached', async (t) => {
+t.test('only the sharders of the most recent pools are cached', async (t) => {
   const state = new State()
   const shards = new TenantShards({ state }, 262_144)
   const names = Array.from({ length: 65 }, (_, i) => `p${i}`)
@@ -80,7 +80,7 @@ t.test('only the decks of the most recent pools are cached', async (t) => {
   t.equal(state.mapReads, 66)
 })
 
-t.test('a pool that exceeds the cache keeps its map, and only the deck that was needed last', async (t) => {
+t.test('a pool that exceeds the cache keeps its map, and only the sharder that was needed last', async (t) => {
   const state = new State()
   const sizes = new Map([['x', { size: 7, earlier: NO_PEAK }]])
   state.maps.set('ingest', poolMap({ spec: { sizedTenantsMax: 1 }, sizes }))

@@ -1,6 +1,6 @@
 /** A machine with one pool, and helpers to make workers join, check in, crash and leave. */
 import type { PoolMap, PoolSpec, PoolView, Reply, RequestToken } from '@leasehold/protocol'
-import { checkPoolSpec, deckOf, FORMATS, INTERNAL_OP, OK, OP, WORKER } from '@leasehold/protocol'
+import { checkPoolSpec, FORMATS, INTERNAL_OP, OK, OP, sharderOf, WORKER } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
 import { detailOf, tokenOf } from '../../../support/replies.js'
 import { Driver, register, timeEntry } from '../driver.js'
@@ -159,11 +159,11 @@ export class PoolFixture extends Driver {
     return Object.entries(WORKER).find(([, one]) => one === state)?.[0]
   }
 
-  /** Computes the shards of many tenants from one deck. */
+  /** Computes the shards of many tenants from one sharder. */
   shards(tenants: readonly string[]): Map<string, string[]> {
     const { map } = this
-    const deck = deckOf(map)
-    return new Map(tenants.map((one) => [one, deck.shardOf(one).members.map((at) => map.workers[at]!.id)]))
+    const sharder = sharderOf(map)
+    return new Map(tenants.map((one) => [one, sharder.shardOf(one).members.map((at) => map.workers[at]!.id)]))
   }
 
   shard(tenant: string): string[] {

@@ -1,5 +1,5 @@
 /** Tenants keep a working worker through an hour with a poisonous tenant, a rolling update, and the loss of a zone. */
-import { deckOf, type PoolMap, WORKER } from '@leasehold/protocol'
+import { type PoolMap, sharderOf, WORKER } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { PoolFixture } from './fixture.js'
 
@@ -48,7 +48,7 @@ function poison(
   f.runFor(HOUR_MS, () => {
     const { map } = f
     const up = working(f, map)
-    for (const at of deckOf(map).shardOf('poison').members) {
+    for (const at of sharderOf(map).shardOf('poison').members) {
       const { id, zone } = map.workers[at]!
       if (!up.has(id)) continue
       killed.add(id)

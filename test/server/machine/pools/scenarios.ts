@@ -2,7 +2,16 @@
  * Scenarios for the pool sweeps: a poisonous tenant, and the replacement of a fleet. They run the state machine in
  * simulated time.
  */
-import { Deck, FORMATS, OK, type PoolClass, type PoolSpec, shardSizeOf, targetsOf, WORKER } from '@leasehold/protocol'
+import {
+  FORMATS,
+  OK,
+  type PoolClass,
+  type PoolSpec,
+  Sharder,
+  shardSizeOf,
+  targetsOf,
+  WORKER,
+} from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { assign, POOL, PoolFixture } from './fixture.js'
 
@@ -58,7 +67,7 @@ export class Fleet extends PoolFixture {
     if (spec.class === 'isolated') return this.machine.shard(POOL, tenant)!.workers.filter((id) => id !== '')
     const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
     const size = shardSizeOf(map, tenant)
-    const shard = new Deck(workers, size, spec.replacementsMax).shardOf(tenant)
+    const shard = new Sharder(workers, size, spec.replacementsMax).shardOf(tenant)
     return targetsOf(shard, workers, size + spec.replacementsMax, serving).map((at) => workers[at]!.id)
   }
 

@@ -277,8 +277,8 @@ export const publishedPools: Fill = async (server) => {
   })
 }
 
-/** Pools with the most zones, and a tenant of each shard size. The decks are a cache, so nothing is rejected. */
-export const decks: Fill = async (server) => {
+/** Pools with the most zones, and a tenant of each shard size. The sharders are a cache, so nothing is rejected. */
+export const sharders: Fill = async (server) => {
   const session = await server.session()
   const [pools, sizes] = [12, LIMITS.shardSizeMax]
   for (let pool = 0; pool < pools; pool++) {

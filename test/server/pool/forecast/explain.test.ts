@@ -1,6 +1,6 @@
 /** Explanations agree with the real deal, pool warnings appear when they should, and shard statistics are correct. */
 import assert from 'node:assert/strict'
-import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
+import { checkPoolSpec, type PoolView, type PoolWorker, sharderOf, WORKER } from '@leasehold/protocol'
 import { countMoved, explain, poolWarnings, ShardStats } from '@leasehold/server/forecast'
 import t from '#tap'
 import fc from '../../../support/fast-check.js'
@@ -28,7 +28,7 @@ t.test('the explanation lists the same members and spares as the deal, in the sa
     fc.assert(
       fc.property(someWorkers, fc.string({ minLength: 1 }), fc.integer({ min: 1, max: 6 }), (workers, tenant, k) => {
         const map = { workers, spec: checkPoolSpec({ shardSize: k }) }
-        const { members, spares } = deckOf(map).shardOf(tenant)
+        const { members, spares } = sharderOf(map).shardOf(tenant)
         const { deal, zones } = explain(map, tenant)
         const roles = (role: string) => deal.filter((dealt) => dealt.as === role).map((dealt) => dealt.worker)
         const ids = (cards: readonly number[]) => cards.map((card) => workers[card]!.id)

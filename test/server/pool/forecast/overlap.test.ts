@@ -1,6 +1,6 @@
 /** The overlap and loss formulas, checked against known values and against samples of the real deal. */
 import assert from 'node:assert/strict'
-import { type Card, Deck, WORKER, zonesOf } from '@leasehold/protocol'
+import { type Card, Sharder, WORKER, zonesOf } from '@leasehold/protocol'
 import { expectedLoss, expectedOverlap, ShardStats, syntheticTenants } from '@leasehold/server/forecast'
 import t from '#tap'
 import fc from '../../../support/fast-check.js'
@@ -49,8 +49,8 @@ t.test('the real deal matches both formulas with zones of unequal size', async (
   const cards = fleet(sizes)
   const isLost = (card: number) => card % 5 === 0
   const stats = new ShardStats(cards.length, size, isLost)
-  const deck = new Deck(cards, size, 0)
-  for (const tenant of syntheticTenants(tenants)) stats.add(deck.shardOf(tenant).members)
+  const sharder = new Sharder(cards, size, 0)
+  for (const tenant of syntheticTenants(tenants)) stats.add(sharder.shardOf(tenant).members)
   const lost = zonesOf(cards).map((zone) => [...zone.cards].filter(isLost).length)
   const check = (seen: readonly number[], shares: readonly number[], what: string) => {
     for (const [count, many] of seen.entries()) {

@@ -4,7 +4,7 @@
  * so checkers/mutual-exclusion.ts covers it too.
  */
 import type { PoolMap, WorkerView } from '@leasehold/protocol'
-import { CHANGED, checkPoolSpec, Deck, ERRORS, OK, OP, shardSizeOf, WORKER } from '@leasehold/protocol'
+import { CHANGED, checkPoolSpec, ERRORS, OK, OP, Sharder, shardSizeOf, WORKER } from '@leasehold/protocol'
 import { tokenOf } from '../../../support/replies.js'
 import type { Invariants } from '../checkers/invariant.js'
 import type { Member } from '../env/member.js'
@@ -148,7 +148,7 @@ export class PoolWorkload {
       this.taken++
       for (let i = 0; i < TENANTS; i++) {
         const size = shardSizeOf(map, `tenant-${i}`)
-        const { members: shard } = new Deck(map.workers, size, map.spec.replacementsMax).shardOf(`tenant-${i}`)
+        const { members: shard } = new Sharder(map.workers, size, map.spec.replacementsMax).shardOf(`tenant-${i}`)
         const expected = Math.min(size, serving)
         const reach = size + map.spec.replacementsMax
         invariants.check(

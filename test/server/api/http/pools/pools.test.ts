@@ -1,4 +1,4 @@
-import { Deck, OP, type PoolView, type PoolWorker, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
+import { OP, type PoolView, type PoolWorker, Sharder, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
 import type { Clock } from '@leasehold/server/ports'
 import { decode, encode } from '@msgpack/msgpack'
 import t from '#tap'
@@ -127,9 +127,9 @@ t.test('a shard matches what a client computes from the map', async (t) => {
   }
   t.match(policy, { ...SPEC, ...POOL })
   const cards = workers.map((worker) => ({ ...worker, state: STATE[worker.state as 'up'] }))
-  const deck = new Deck(cards, policy.shardSize, policy.replacementsMax)
+  const sharder = new Sharder(cards, policy.shardSize, policy.replacementsMax)
   for (const tenant of ['tenant-42', 'a/b', 'ß %2F ?#', '👩‍🚀', ' ', '\u0000', 'a'.repeat(255)]) {
-    const ids = deck.shardOf(tenant).members.map((at) => cards[at]!.id)
+    const ids = sharder.shardOf(tenant).members.map((at) => cards[at]!.id)
     const { body } = await api('GET', `/v1/pools/ingest/shards/${encodeURIComponent(tenant)}`)
     t.same(body, { tenant, workers: ids, version, flags: [], down: [], cordoned: [], meta: ids.map(() => null) })
     const why = await api('GET', `/v1/pools/ingest/explain/${encodeURIComponent(tenant)}`)
