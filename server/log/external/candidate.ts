@@ -1,5 +1,5 @@
 /**
- * Acts on the failure detector's suspicion: knocks, and takes over by compare-and-swap. The outcome of a takeover is
+ * Acts on the failure detector's suspicion: challenges the leader, and takes over by compare-and-swap. The outcome is
  * learned only from the next poll, so it makes no difference whether the transaction was answered, lost or late.
  */
 import type { PeerId } from '@leasehold/protocol'
@@ -28,9 +28,9 @@ export class Candidate {
   #proposed: Stored<LeaderValue> | null = null
   /** `answered`: the next poll will show the result. */
   #state: 'idle' | 'writing' | 'answered' = 'idle'
-  /** An unanswered knock, with the end of the log when it was written. */
-  #knock: { readonly end: Stored<EndValue>; readonly atMs: number } | null = null
-  #nextKnockMs = 0
+  /** An unanswered challenge, with the end of the log when it was written. */
+  #challenge: { readonly end: Stored<EndValue>; readonly atMs: number } | null = null
+  #nextChallengeMs = 0
 
   constructor(options: CandidateOptions) {
     this.#options = options
@@ -40,9 +40,9 @@ export class Candidate {
   onControl(control: ClusterControl): boolean {
     const { session, nowMs } = this.#options
     if (control.leader?.nonce !== this.#control?.leader?.nonce) {
-      this.#knock = null
+      this.#challenge = null
       // Leave time for the new leader's first heartbeat, which follows its own poll.
-      this.#nextKnockMs = nowMs() + session.extend(session.limits.leaderPollMs, this.#control === null ? 0 : 2)
+      this.#nextChallengeMs = nowMs() + session.extend(session.limits.leaderPollMs, this.#control === null ? 0 : 2)
     }
     this.#control = control
     if (this.#state === 'answered') this.#state = 'idle'
@@ -57,27 +57,27 @@ export class Candidate {
     const control = this.#control
     if (control === null || this.#state !== 'idle') return
     const suspicion = this.#options.suspicion()
-    if (this.#knock !== null && (suspicion === 'none' || copy.position.index > this.#knock.end.index)) {
-      this.#knock = null
-      this.#nextKnockMs = nowMs() + session.limits.knockIntervalMs
+    if (this.#challenge !== null && (suspicion === 'none' || copy.position.index > this.#challenge.end.index)) {
+      this.#challenge = null
+      this.#nextChallengeMs = nowMs() + session.limits.leaderChallengeIntervalMs
     }
     if (suspicion === 'none') return
-    // The leader needs two round trips to answer. The knock's reply and the takeover's request take one of them.
-    const knockMs = session.extend(session.limits.knockMs, 1)
+    // The leader needs two round trips to answer. The challenge's reply and the takeover's request take one of them.
+    const challengeMs = session.extend(session.limits.leaderChallengeMs, 1)
     if (suspicion === 'takeOver') this.#takeOver(control, [])
-    else if (this.#knock === null && nowMs() >= this.#nextKnockMs) this.#knockOn(control)
-    else if (this.#knock !== null && nowMs() - this.#knock.atMs >= knockMs)
-      this.#takeOver(control, [{ key: session.keys.end, value: this.#knock.end.stored }])
+    else if (this.#challenge === null && nowMs() >= this.#nextChallengeMs) this.#challengeLeader(control)
+    else if (this.#challenge !== null && nowMs() - this.#challenge.atMs >= challengeMs)
+      this.#takeOver(control, [{ key: session.keys.end, value: this.#challenge.end.stored }])
   }
 
-  #knockOn(control: ClusterControl): void {
+  #challengeLeader(control: ClusterControl): void {
     const { session, nowMs } = this.#options
     const { keys } = session
-    const put = { kind: 'put', key: keys.knock, value: encodeValue({ nonce: session.nonce() }) } as const
+    const put = { kind: 'put', key: keys.leaderChallenge, value: encodeValue({ nonce: session.nonce() }) } as const
     this.#write(control, { success: [put, { kind: 'get', key: keys.end }] }, (result) => {
       const end = result.results[1]?.[0]
       if (end !== undefined && control.leader?.nonce === this.#control?.leader?.nonce)
-        this.#knock = { end: parseEnd(end), atMs: nowMs() }
+        this.#challenge = { end: parseEnd(end), atMs: nowMs() }
     })
   }
 

@@ -4,15 +4,15 @@
  *
  * - Nobody takes over while a reachable peer still hears the leader, so one broken link changes nothing.
  * - A member that lost a leader it used to hear, and whose reachable peers lost it too, takes over at once.
- * - Any other member first knocks through etcd. So the two sides of a partition do not depose each other in turn.
- * - A member that has just resumed from a pause also knocks, because the reports that it reads may be old.
+ * - Any other member first challenges the leader through etcd, so the sides of a partition do not depose each other in turn.
+ * - A member that has just resumed from a pause also challenges it, because the reports that it reads may be old.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { LeaderValue } from './control.js'
 import type { EtcdLimits } from './limits.js'
 import type { PeerReport } from './peer-report.js'
 
-export type Suspicion = 'none' | 'knock' | 'takeOver'
+export type Suspicion = 'none' | 'challenge' | 'takeOver'
 
 export class FailureDetector {
   readonly #self: PeerId
@@ -91,7 +91,7 @@ export class FailureDetector {
     if (memberOf(leader.peer) === memberOf(this.#self)) return 'takeOver'
     const others = [...this.#reports].filter(([peer]) => peer !== leader.peer && this.isReachable(peer, nowMs))
     if (others.some(([, { term, hearsLeader }]) => hearsLeader && term >= leader.term)) return 'none'
-    if (nowMs - this.#resumedMs < this.#limits.leaderSilenceMs) return 'knock'
-    return this.#everHeard && others.length > 0 ? 'takeOver' : 'knock'
+    if (nowMs - this.#resumedMs < this.#limits.leaderSilenceMs) return 'challenge'
+    return this.#everHeard && others.length > 0 ? 'takeOver' : 'challenge'
   }
 }

@@ -15,7 +15,7 @@ export class Keys {
   readonly control: Range
   readonly cluster: string
   readonly leader: string
-  readonly knock: string
+  readonly leaderChallenge: string
   readonly snapshot: string
   readonly members: Range
   readonly joined: string
@@ -33,7 +33,7 @@ export class Keys {
     this.control = under(`${root}control/`)
     this.cluster = `${root}control/cluster`
     this.leader = `${root}control/leader`
-    this.knock = `${root}control/knock`
+    this.leaderChallenge = `${root}control/knock`
     this.snapshot = `${root}control/snapshot`
     this.members = under(`${root}control/members/`)
     this.joined = `${root}control/joined`

@@ -1,5 +1,5 @@
 /**
- * One leadership of this member, from the moment that it has read the whole log. It appends entries, answers knocks,
+ * One leadership of this member, from the moment that it has read the whole log. It appends entries, answers challenges,
  * keeps the configuration equal to the registered members, and writes snapshots.
  */
 import {
@@ -124,12 +124,12 @@ export class Leader {
 
   /** Handles a poll that still shows this leadership. */
   onControl(control: ClusterControl): void {
-    const { knock } = this.#options.session.keys
-    const knocked = !sameBytes(control.values.get(knock), this.#control.values.get(knock))
+    const { leaderChallenge } = this.#options.session.keys
+    const challenged = !sameBytes(control.values.get(leaderChallenge), this.#control.values.get(leaderChallenge))
     this.#control = control
     const commands = this.#reconfigure()
     if (commands.length > 0) this.#appendCommands(commands)
-    else if (knocked) this.#appendCommands([{ op: INTERNAL_OP.noop }])
+    else if (challenged) this.#appendCommands([{ op: INTERNAL_OP.noop }])
     this.#unregisterAbsent()
   }
 
@@ -195,7 +195,7 @@ export class Leader {
     for (const member of this.#control.members.values()) {
       const { peer } = member
       const seenMs = peer === leader.peer || isReachable(peer) ? nowMs : (before.get(peer) ?? nowMs)
-      if (nowMs - seenMs < session.limits.absenceMs) this.#seenMs.set(peer, seenMs)
+      if (nowMs - seenMs < session.limits.unregisterAfterMs) this.#seenMs.set(peer, seenMs)
       else {
         if (member.stopped !== true) session.telemetry.log('warn', 'removing an absent member', { peer })
         this.unregister(member).catch(fatal)

@@ -34,7 +34,7 @@ export const ETCD_LIMITS = {
   backlogBytesMax: 16 * MIB,
 
   // Polling
-  /** How often the leader reads the control keys. It answers a knock or a name challenge that soon. */
+  /** How often the leader reads the control keys. It answers a challenge to its leadership or its name that soon. */
   leaderPollMs: 150,
   /** A follower reads the log itself if its watch has been silent for this long. */
   watchSilenceMs: 600,
@@ -50,10 +50,10 @@ export const ETCD_LIMITS = {
   leaderSilenceMs: 300,
   /** Cluster time stops if etcd has not answered, or not committed an append, for this long. */
   etcdSilenceMs: 600,
-  /** How long a live leader has to answer a knock. */
-  knockMs: 450,
-  /** The pause between knocks while the leader keeps answering. */
-  knockIntervalMs: 1_000,
+  /** How long a live leader has to answer a challenge. */
+  leaderChallengeMs: 450,
+  /** The pause between challenges while the leader keeps answering. */
+  leaderChallengeIntervalMs: 1_000,
   /** How long the others leave the takeover to the designated successor. */
   successorMs: 400,
 
@@ -63,7 +63,7 @@ export const ETCD_LIMITS = {
   /** How long a stopping member waits for etcd to mark its registration. */
   closeMsMax: 500,
   /** A member that the leader has not heard from for this long is unregistered. */
-  absenceMs: 300_000,
+  unregisterAfterMs: 300_000,
 
   // Snapshots
   /** A snapshot is written once the log has grown by this much, or by the size of the last snapshot if that is more. */
@@ -115,7 +115,7 @@ export function electionLimits(electionTimeoutMs: number = ETCD_LIMITS.leaderSil
     leaderSilenceMs: Math.max(electionTimeoutMs, ELECTION_TIMEOUT_MS.min + LOG_LIMITS.tickElapsedMsMax),
     statusAgeMsMax: scale * ETCD_LIMITS.statusAgeMsMax,
     etcdSilenceMs: scale * ETCD_LIMITS.etcdSilenceMs,
-    knockMs: scale * ETCD_LIMITS.knockMs,
+    leaderChallengeMs: scale * ETCD_LIMITS.leaderChallengeMs,
     successorMs: scale * ETCD_LIMITS.successorMs,
   }
 }

@@ -164,7 +164,7 @@ t.test('if ten members start at once, nine serve and the other one exits', async
 })
 
 t.test('absent members are removed, and rejoin when they restart', async (t) => {
-  const cluster = await onModel(t, 3, { limits: { absenceMs: 1_500 } })
+  const cluster = await onModel(t, 3, { limits: { unregisterAfterMs: 1_500 } })
   const [{ leader }, [stopped, frozen]] = [cluster, cluster.followers]
   stopped.kill()
   frozen.freeze(3_000)

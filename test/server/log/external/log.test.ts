@@ -211,7 +211,7 @@ t.test('an idle cluster writes nothing', async (t) => {
   t.same(puts, [])
 })
 
-t.test('a broken link between the leader and one follower causes no takeover and no knock', async (t) => {
+t.test('a broken link between the leader and one follower causes no takeover and no challenge', async (t) => {
   const cluster = await onModel(t, 3)
   const [leader, [follower], puts] = [cluster.leader, cluster.followers, recordPuts(cluster)]
   cluster.network.partition(leader.name, follower.name)
@@ -236,12 +236,12 @@ t.test('the two halves of a partition do not depose each other in turn', async (
   for (const member of cluster.members) t.same(await member.held(['lease']), ['lease'])
 })
 
-t.test('a member without peers knocks: a live leader answers, and a dead one is replaced', async (t) => {
+t.test('a member without peers challenges the leader: a live leader answers, and a dead one is replaced', async (t) => {
   const cluster = await onModel(t, 2)
   const [leader, [follower], term, puts] = [cluster.leader, cluster.followers, termOf(cluster), recordPuts(cluster)]
   cluster.network.partition(leader.name, follower.name)
   await cluster.advance(3_000)
-  t.ok(puts.includes(KEYS.knock))
+  t.ok(puts.includes(KEYS.leaderChallenge))
   t.equal(termOf(cluster), term)
   leader.kill(true)
   await cluster.waitFor('the follower leads', () => follower.ready && follower.log.leading)

@@ -1,5 +1,5 @@
 /**
- * While etcd answers 2 s late, in virtual time: failovers, knocks, starting members, name challenges, offers and load.
+ * While etcd answers 2 s late, in virtual time: failovers, leader and name challenges, starting members, offers and load.
  */
 import { LIMITS, OFFER, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
@@ -52,7 +52,7 @@ t.test('during a spell, a leader that is cut off from etcd steps down at the tim
 })
 
 for (const what of ['all', 'writes'] as const)
-  t.test(`during a spell, an idle leader answers knocks in time: ${what}`, async (t) => {
+  t.test(`during a spell, an idle leader answers challenges in time: ${what}`, async (t) => {
     const cluster = await onModel(t, 2)
     const term = termOf(cluster)
     slowDown(cluster, LATENCY_MS, what)

@@ -31,7 +31,7 @@ function chooseLimits(rng: Prng): EtcdLimits {
     backlogBytesMax: rng.pick([200, ETCD_LIMITS.backlogBytesMax]),
     snapshotLogBytes: rng.pick([8_000, 40_000, 200_000, ETCD_LIMITS.snapshotLogBytes]),
     snapshotEvents: rng.pick([1, 50, ETCD_LIMITS.snapshotEvents]),
-    absenceMs: rng.pick([2_500, ETCD_LIMITS.absenceMs, ETCD_LIMITS.absenceMs]),
+    unregisterAfterMs: rng.pick([2_500, ETCD_LIMITS.unregisterAfterMs, ETCD_LIMITS.unregisterAfterMs]),
     compactMs: rng.pick([1_000, ETCD_LIMITS.compactMs]),
     compactRevisionsMin: rng.pick([1, ETCD_LIMITS.compactRevisionsMin]),
   }

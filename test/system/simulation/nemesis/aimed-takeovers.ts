@@ -12,7 +12,7 @@ import type { Prng } from '../env/prng.js'
 import type { FaultKind } from './fault-kinds.js'
 import type { FaultContext } from './nemesis.js'
 
-/** Long enough for another member to knock and take over. */
+/** Long enough for another member to challenge the leader and take over. */
 const DEPOSED_MS = 1_500
 /** A held write arrives within this time of the election, among the new leader's first writes. */
 const RELEASE_MS_MAX = 20

@@ -36,7 +36,7 @@ function writeFile(folder: string, name: string, text: string | Buffer): string 
 
 /** Writes a key, and resolves with whether a new watch delivers it. */
 async function watchDelivers(client: GrpcEtcd): Promise<boolean> {
-  const { revision } = await put(client, KEYS.knock)
+  const { revision } = await put(client, KEYS.leaderChallenge)
   return new Promise((resolve) => {
     client.watch(KEYS.watched, revision, { puts: () => resolve(true), ended: () => resolve(false) })
   })
