@@ -6,9 +6,9 @@ import type { QuotaState } from './quota-state.js'
 export interface DrawSpec {
   /**
    * `plain`: tokens for use now. `queue`: tokens for waiting takes, with a place in the member's queue. `leave`: gives
-   * up that place. `stock`: tokens to keep on hand for `tryTake`.
+   * up that place. `buffer`: tokens to keep on hand for `tryTake`.
    */
-  readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
+  readonly kind: 'plain' | 'queue' | 'leave' | 'buffer'
   readonly tokens: number
   /** The smallest useful grant. */
   readonly least: number
@@ -19,7 +19,7 @@ export interface DrawSpec {
   readonly waitedMs?: number
 }
 
-/** Runs for each attempt as it is sent. `capable` is whether the member supports queues and stocks. */
+/** Runs for each attempt as it is sent. `capable` is whether the member supports queues and prefetch buffers. */
 export type DrawPlan = (capable: boolean, quota: QuotaState) => DrawSpec
 
 /** Draws for the waiting takes, or leaves the member's queue if there are none. */

@@ -68,7 +68,7 @@ type State = Outcome | { readonly kind: 'drawing' | 'overdue'; readonly previous
 interface DrawReply {
   /** The generation of the connection that it arrived on. */
   readonly connection: number
-  /** Whether its member supports queues and stocks. Versions up to 0.2.0 do not. */
+  /** Whether its member supports queues and prefetch buffers. Versions up to 0.2.0 do not. */
   readonly isCapable: boolean
   readonly atMs: number
 }
@@ -121,7 +121,7 @@ export class DrawSender {
     return this.#drawnMs
   }
 
-  /** Whether the connected member is known to support queues and stocks. */
+  /** Whether the connected member is known to support queues and prefetch buffers. */
   get isCapable(): boolean {
     return this.#lastReply.isCapable && this.#lastReply.connection === this.#quota.deps.connections.generation
   }

@@ -1,19 +1,19 @@
 /**
  * Decides takes locally, from an allotment: tokens that a member has granted in advance. Applies the replies to draws
- * (draw-sender.ts) and pauses. Between calls the quota only reports usage (usage-reporter.ts) and renews the stock of a
- * recent `tryTake` caller (restocker.ts).
+ * (draw-sender.ts) and pauses. Between calls the quota only reports usage (usage-reporter.ts) and renews the buffer of a
+ * recent `tryTake` caller (buffer-refiller.ts).
  *
  * `tryTake` answers according to the state, and waiting takes are served in order from the same tokens:
  *
  *   cold     No valid tokens, and a draw is in flight: `cold`. After 500 ms without a reply, as in `failed`.
- *   stocked  Tokens are on hand: `exact`. More are drawn before they run out.
+ *   ready    Tokens are on hand: `exact`. More are drawn before they run out.
  *   empty    A member reported exhaustion, and for how long: `empty`. Continued demand polls every second. Then cold.
  *   paused   Like `empty`, but it applies in shadow mode and in an outage too: `paused`. Entered from any open state.
  *   failed   The last draw failed: `unavailable`, `notFound`, or a thrown error if it is not retryable. The next draw
  *            waits at least 500 ms. Once other requests show that an outage is over, as in `cold`.
  *   closed   After `close()`, until `client.quota()` is called again: `unavailable`.
  *
- * From cold, empty and failed, a reply leads to stocked or empty, and a failed draw to failed. A shadow quota admits on
+ * From cold, empty and failed, a reply leads to ready or empty, and a failed draw to failed. A shadow quota admits on
  * `empty` and `cold` too. A quota that fails open admits on `unavailable`, unless it is closed.
  */
 
@@ -22,12 +22,12 @@ import { checked, closedError, type LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
 import { Allotment } from './allotment.js'
+import { BufferRefiller } from './buffer-refiller.js'
 import { type DrawFailure, DrawSender, type SentDraw, UNAVAILABLE_MS } from './draw-sender.js'
+import { BURST_MS } from './prefetch-buffer.js'
 import { COLD_RETRY_MS, type QuotaState } from './quota-state.js'
 import { ReconnectDraw } from './reconnect-draw.js'
-import { Restocker } from './restocker.js'
 import { ALLOWED, denied, neverAdmittedError, SHADOWED, TAKEN } from './results.js'
-import { BURST_MS } from './stock.js'
 import type { Taken, TryTakeResult } from './types.js'
 import { WaitingTakes } from './waiting-takes.js'
 
@@ -35,7 +35,7 @@ export class LocalQuota {
   readonly #state: QuotaState
   readonly #draws: DrawSender
   readonly #reconnect: ReconnectDraw
-  readonly #restocker: Restocker
+  readonly #refiller: BufferRefiller
   readonly #waiters: WaitingTakes
 
   constructor(state: QuotaState) {
@@ -46,13 +46,13 @@ export class LocalQuota {
       overdue: (nowMs) => this.#waiters.serve(nowMs),
     })
     this.#reconnect = new ReconnectDraw(state, this.#draws)
-    this.#restocker = new Restocker(state, this.#draws)
+    this.#refiller = new BufferRefiller(state, this.#draws)
     this.#waiters = new WaitingTakes(state, this.#draws)
   }
 
   tryTake(tokens: number): TryTakeResult {
     if (!this.#trySpend(tokens)) return this.#tryTakeSlow(tokens)
-    this.#restocker.record(tokens)
+    this.#refiller.record(tokens)
     return TAKEN
   }
 
@@ -96,7 +96,7 @@ export class LocalQuota {
   close(): Promise<void> {
     this.#waiters.failAll(() => closedError('no'))
     this.#waiters.serve(this.#state.deps.clocks.monotonicMs())
-    this.#restocker.close()
+    this.#refiller.close()
     this.#reconnect.close()
     return new Promise((resolve) => this.#state.reporter.close(resolve))
   }
@@ -140,7 +140,7 @@ export class LocalQuota {
     if (state.closed) return denied('unavailable', UNAVAILABLE_MS)
     const pausedMs = state.pause.leftMs(nowMs)
     if (pausedMs === 0 && state.spec.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
-    this.#restocker.record(tokens)
+    this.#refiller.record(tokens)
     if (pausedMs > 0) {
       state.reporter.takes.countDenial(false, nowMs)
       this.#draws.pollPause(nowMs)
@@ -215,7 +215,7 @@ export class LocalQuota {
   #answered(drawn: Drawn, mark: Mark, draw: SentDraw, nowMs: number): void {
     const state = this.#state
     const { kind, least, connection, requestedMs } = draw
-    const { allotmentId, granted, validMs, retryAfterMs, pollMs, stock = 0, pausedMs = 0 } = drawn
+    const { allotmentId, granted, validMs, retryAfterMs, pollMs, stock: allowed = 0, pausedMs = 0 } = drawn
     // A reply during a pause hides shadow mode.
     if (pausedMs === 0 || state.spec.limit === 0) state.spec.update(drawn, requestedMs)
     const isNews = draw.pauseVersion === state.pause.version
@@ -241,13 +241,13 @@ export class LocalQuota {
     // Only a draw for tokens that are needed now shows whether the quota is exhausted.
     if (kind === 'plain' || kind === 'queue' || added > 0) {
       const final = kind === 'queue' || pollMs === undefined
-      state.exhaustion.update(added > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
+      state.exhaustion.update(added > 0 ? 1 : least, kind === 'buffer' ? 0 : retryAfterMs, final, nowMs)
     }
-    if (kind === 'stock') this.#restocker.setAllowed(stock)
+    if (kind === 'buffer') this.#refiller.setAllowed(allowed)
     // A caller that keeps running low spends its tokens within moments.
     const busy = state.waiting.size > 0 || nowMs - state.demand.lowMs < BURST_MS
-    const surplus = kind === 'stock' && !busy && state.peek() > stock
-    if (surplus) state.allotment!.returnUnused(stock)
+    const surplus = kind === 'buffer' && !busy && state.peek() > allowed
+    if (surplus) state.allotment!.returnUnused(allowed)
     this.#enforcePause(nowMs)
     this.#waiters.serve(nowMs, state.exhaustion.isCurrent(nowMs))
     // A small bucket does not refill until it learns that its tokens were spent.

@@ -151,7 +151,7 @@ export const DRAWN = reply({
   ahead: optional(value<number>()),
   /** When a queued client should ask again. Members up to 0.2.0 omit it, and reject a draw's `waitMs`. */
   pollMs: optional(value<number>()),
-  /** In reply to DRAW_STOCK, how many tokens the client may keep. It returns the rest. */
+  /** In reply to DRAW_BUFFER, how many tokens the client may keep. It returns the rest. */
   stock: optional(value<number>()),
   /**
    * Present only while the quota or an ancestor is paused, and then positive. Nothing is granted, and the client has no
@@ -191,7 +191,7 @@ export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
  * A draw's `waitMs` that means nothing is waiting: the client wants to hold `wanted` tokens in all for future tryTake
  * calls that cost up to `least`.
  */
-export const DRAW_STOCK = -1
+export const DRAW_BUFFER = -1
 
 const CHANGE = {
   reply: CHANGED,
@@ -309,10 +309,10 @@ export const QUOTA_OPS = {
         /**
          * - Positive: a take waits up to this long for `least` tokens. The client joins or stays in the member's queue.
          * - 0: nothing is waiting, and the client leaves the queue.
-         * - DRAW_STOCK: the client asks for a stock.
+         * - DRAW_BUFFER: the client asks to fill its prefetch buffer.
          * - Absent: a report, a connection's first draw, or a client of 0.2.0 or earlier.
          */
-        waitMs: trailing(integer(DRAW_STOCK, Number.MAX_SAFE_INTEGER, 'How long a take waits'), {
+        waitMs: trailing(integer(DRAW_BUFFER, Number.MAX_SAFE_INTEGER, 'How long a take waits'), {
           format: QUOTA_FORMAT,
         }),
         /** Takes that the client has decided since its last draw, for display only. They require TAKE_COUNTS_REVISION. */

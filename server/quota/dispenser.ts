@@ -174,7 +174,7 @@ export class Dispenser {
     const emptyMs = hasMore ? 0 : account.exhaustedUntilMs
     const untilMs = tokens > 0 || request.needs[0]!.tokens === 0 ? emptyMs : this.#retryAtMs(request, nowMs)
     const retryAfterMs = queued?.retryAfterMs ?? Math.max(0, Math.ceil(untilMs - nowMs))
-    const { stock } = request.needs[0]!
+    const { buffer } = request.needs[0]!
     const fields = DRAWN.encode({
       allotmentId: allotment?.id ?? 0,
       granted: allotment?.granted ?? 0,
@@ -185,7 +185,7 @@ export class Dispenser {
       whenUnavailable: spec.whenUnavailable,
       ahead: account.spare,
       pollMs: queued?.pollMs ?? 0,
-      stock: stock === undefined ? 0 : this.allowedStock(account, session, stock, nowMs),
+      stock: buffer === undefined ? 0 : this.allowedBuffer(account, session, buffer, nowMs),
     })
     this.#replies.send(target, OK, fields)
   }
@@ -206,9 +206,14 @@ export class Dispenser {
     return allotment === null ? 0 : allotment.granted - allotment.spent - allotment.returned
   }
 
-  /** How many tokens a client may keep in stock. None while a queued take lacks tokens. */
-  allowedStock(account: Account, session: object, { tokens, cost }: NonNullable<Need['stock']>, nowMs: number): number {
-    const max = Math.min(tokens, this.#validator.stockMax(account, this.heldBy(account, session)))
+  /** How many tokens a client may keep in its prefetch buffer. None while a queued take lacks tokens. */
+  allowedBuffer(
+    account: Account,
+    session: object,
+    { tokens, cost }: NonNullable<Need['buffer']>,
+    nowMs: number,
+  ): number {
+    const max = Math.min(tokens, this.#validator.bufferMax(account, this.heldBy(account, session)))
     return max < cost || account.isContended(nowMs) ? 0 : max
   }
 

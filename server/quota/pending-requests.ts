@@ -9,8 +9,8 @@ export interface Need {
   readonly tokens: number
   /** The smallest grant that is useful. Equal to `tokens` if the request names several quotas. */
   readonly least: number
-  /** Set if a client is filling its stock: it wants to hold `tokens` in total, for calls that cost up to `cost`. */
-  readonly stock?: { readonly tokens: number; readonly cost: number }
+  /** Set if a client is filling its buffer: it wants to hold `tokens` in total, for calls that cost up to `cost`. */
+  readonly buffer?: { readonly tokens: number; readonly cost: number }
 }
 
 interface Tokens {

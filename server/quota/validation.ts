@@ -114,8 +114,8 @@ export class QuotaValidator {
     return Math.max(0, ...chainOf(this.#replica, name).map(({ outstanding }) => outstanding - unheld))
   }
 
-  /** The largest stock for a client that holds `own` tokens. All stocks together get at most half of each bucket. */
-  stockMax(account: Account, own: number): number {
+  /** The largest buffer for a client that holds `own` tokens. All buffers together get at most half of each bucket. */
+  bufferMax(account: Account, own: number): number {
     let max = Number.MAX_SAFE_INTEGER
     for (const { available, outstanding } of chainOf(this.#replica, account.name)) {
       const others = Math.max(0, outstanding - account.unheld - own)

@@ -5,7 +5,7 @@
  * A token is spent or granted only after its draw is committed, and before its allotment expires on this member's
  * clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
  */
-import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
+import { DRAW_BUFFER, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
 import type { DrawResult } from '../../replica/index.js'
 import type { QuotaActivity } from '../activity/quota-activity.js'
 import { awaitTurn, soleShortageOf } from '../dispenser.js'
@@ -96,7 +96,7 @@ export class SharedLimiter {
     this.inClients.record(session, request, nowMs)
     const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
     const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
-    const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
+    const need = waitMs === DRAW_BUFFER && wanted > 0 ? this.#bufferNeed(account, session, plain, nowMs) : plain
     const pending = newDrawTokens(need, session, target, deadlineMs, nowMs)
     if (this.#deps.replyIfSuspended(pending, nowMs)) return
     const empty = need.tokens === 0 || tooLarge
@@ -117,13 +117,13 @@ export class SharedLimiter {
     return account.isContended(nowMs) || account.queue.get(session) !== undefined ? Number.POSITIVE_INFINITY : undefined
   }
 
-  /** What to draw to fill a client's stock. At least one token, because only a grant extends the allotment. */
-  #stockNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
-    const stock = { tokens, cost: least }
-    const allowed = this.#deps.dispenser.allowedStock(account, session, stock, nowMs)
-    if (allowed === 0) return { account, tokens: 0, least: 1, stock }
+  /** What to draw to fill a client's prefetch buffer. At least one token, because only a grant extends the allotment. */
+  #bufferNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
+    const buffer = { tokens, cost: least }
+    const allowed = this.#deps.dispenser.allowedBuffer(account, session, buffer, nowMs)
+    if (allowed === 0) return { account, tokens: 0, least: 1, buffer }
     if (account.endMs - nowMs < LIMITS.quotaGrantMs / 2) account.returnFree()
-    return { account, tokens: Math.max(1, allowed - this.#deps.dispenser.heldBy(account, session)), least: 1, stock }
+    return { account, tokens: Math.max(1, allowed - this.#deps.dispenser.heldBy(account, session)), least: 1, buffer }
   }
 
   /**

@@ -186,7 +186,7 @@ for (const whenUnavailable of ['deny', 'allow'] as const)
     const client = cluster.client()
     await cluster.until(client.setQuota('q', { bandwidths: ['10/s'], whenUnavailable }))
     const quota = client.quota('q')
-    // No stock is kept for this cost, so only these calls draw.
+    // No buffer is kept for this cost, so only these calls draw.
     const tryLater = async (afterMs: number): Promise<string> => {
       await cluster.advance(afterMs)
       const result = quota.tryTake(8)

@@ -16,7 +16,7 @@ async function setUp(cluster: TestCluster, spec: QuotaInput) {
 }
 
 /** Makes each handle hold prefetched tokens. */
-async function stock(cluster: TestCluster, quotas: readonly Quota[]): Promise<void> {
+async function fillBuffers(cluster: TestCluster, quotas: readonly Quota[]): Promise<void> {
   for (const quota of quotas) for (let n = 0; n < 5; n++) quota.tryTake()
   await cluster.advance(600)
   if (quotas.some((quota) => quota.peek() === 0)) throw new Error('a client holds no tokens')
@@ -36,7 +36,7 @@ claim('a pause of any length stops every client, and waiting takes resume when i
   await cluster.until(client.setQuota('child', { ...PLENTY, parent: 'q' }))
   const all = [quota, other, cluster.client().quota('child')]
   for (const ms of [1, 50, 999, 7_000]) {
-    await stock(cluster, all)
+    await fillBuffers(cluster, all)
     const startMs = cluster.time.nowMs
     const pausing = quota.pause(ms)
     t.match([quota.peek(), quota.tryTake()], [0, { reason: 'paused', retryAfterMs: ms }], `${ms} ms: stops at once`)
@@ -51,7 +51,7 @@ claim('a pause of any length stops every client, and waiting takes resume when i
 
 claim('a pause of 0 changes nothing, and neither does a shorter or an invalid one', async (t, cluster) => {
   const { client, quota } = await setUp(cluster, PLENTY)
-  await stock(cluster, [quota])
+  await fillBuffers(cluster, [quota])
   await quota.pause(0)
   for (const invalid of [-1, Number.NaN, FOREVER, LIMITS.suspensionMsMax + 1])
     await t.rejects(quota.pause(invalid), { code: 'INVALID_ARGUMENT', message: /duration/ })
@@ -99,7 +99,7 @@ claim('a pause ends with its quota', async (t, cluster) => {
 claim('idle clients whose tokens are from before a restart learn of a pause', async (t, cluster) => {
   const { quota, other } = await setUp(cluster, PLENTY)
   const holders = [other, cluster.client().quota('q'), cluster.client().quota('q')]
-  await stock(cluster, holders)
+  await fillBuffers(cluster, holders)
   await cluster.restart()
   t.ok(holders.every((one) => one.peek() > 0))
   await cluster.until(quota.pause('1m'))
@@ -118,7 +118,7 @@ for (const olderPauses of [0, LIMITS.welcomePausesMax]) {
     }
     const holder = cluster.client()
     const held = ['q', 'child', 'unrelated'].map((name) => holder.quota(name))
-    await stock(cluster, held)
+    await fillBuffers(cluster, held)
     delayFrames(cluster, FRAME_KIND.pushes)
     const pausing = quota.pause('1m')
     await cluster.advance(150)
@@ -138,7 +138,7 @@ for (const olderPauses of [0, LIMITS.welcomePausesMax]) {
 
 claim('a waiting take succeeds if a pause ends while the welcome is in transit', async (t, cluster) => {
   const { quota, other } = await setUp(cluster, PLENTY)
-  await stock(cluster, [other])
+  await fillBuffers(cluster, [other])
   delayFrames(cluster, FRAME_KIND.pushes, FRAME_KIND.welcome)
   await cluster.until(quota.pause('1h'))
   await cluster.advance(150)
@@ -166,7 +166,7 @@ claim('tokens that were granted just before a pause are not spent after it', asy
 for (const lenient of [{ shadow: true }, { whenUnavailable: 'allow' }] as const) {
   claim(`a pause holds in an outage with ${Object.keys(lenient)}, even if its request failed`, async (t, cluster) => {
     const { quota, other } = await setUp(cluster, { ...PLENTY, ...lenient })
-    await stock(cluster, [quota, other])
+    await fillBuffers(cluster, [quota, other])
     await cluster.until(other.pause('10s'))
     await cluster.advance(1_500)
     await cluster.stop()

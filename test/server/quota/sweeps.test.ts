@@ -1,4 +1,4 @@
-/** One or two rows of each sweep (sweeps.long.ts has the full tables), and edge cases of queues and stocks. */
+/** One or two rows of each sweep (sweeps.long.ts has the full tables), and edge cases of queues and prefetch buffers. */
 import t, { type Test } from '#tap'
 import { Fleet, perSecond } from './fleet.js'
 import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
@@ -77,7 +77,7 @@ scenario('a short timeout behind a held request ends as QUOTA_EXCEEDED', 1, 5, 1
   await t.rejects(fleet.until(fleet.client().quota('q').take(1, { timeout: 190 })), { code: 'QUOTA_EXCEEDED' })
 })
 
-scenario('a stock is given up for a take at another member', 3, 0.1, 10, async (t, fleet) => {
+scenario('a buffer is given up for a take at another member', 3, 0.1, 10, async (t, fleet) => {
   const [trier, taker] = [fleet.client().quota('q'), fleet.client().quota('q')]
   fleet.tryTake(trier)
   await fleet.run(500)
@@ -85,12 +85,12 @@ scenario('a stock is given up for a take at another member', 3, 0.1, 10, async (
   await t.resolves(fleet.until(fleet.take(taker, 10, {}), 5_000))
 })
 
-scenario('stocks leave half of the bucket to others, and an idle client goes quiet', 1, 0.1, 20, async (t, fleet) => {
+scenario('buffers leave half of the bucket to others, and an idle client goes quiet', 1, 0.1, 20, async (t, fleet) => {
   const quotas = Array.from({ length: 8 }, () => fleet.client().quota('q'))
   for (const quota of quotas) fleet.tryTake(quota)
   await fleet.run(6_000)
-  const stocked = quotas.reduce((sum, quota) => sum + quota.peek(), 0)
-  t.equal(stocked, 10)
+  const buffered = quotas.reduce((sum, quota) => sum + quota.peek(), 0)
+  t.equal(buffered, 10)
   await fleet.run(30_000)
   const { messages } = fleet
   await fleet.run(10_000)

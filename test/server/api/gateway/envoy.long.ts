@@ -1,4 +1,4 @@
-/** Envoy's rate limit service as a stock gRPC client sees it: keys, costs, statuses, errors and credentials. */
+/** Envoy's rate limit service as a standard gRPC client sees it: keys, costs, statuses, errors and credentials. */
 import { once } from 'node:events'
 import { connect } from 'node:tls'
 import { compressionAlgorithms, credentials } from '@grpc/grpc-js'
@@ -16,7 +16,7 @@ import { RecordingTelemetry, realClock } from '../../../support/real.js'
 import { gatewayCluster } from './cluster.js'
 import { fixture, JSON_TYPE, keyOf, perDay, SLOW } from './fixture.js'
 import { send } from './send.js'
-import { descriptor as d, encodeDescriptor, NEEDS_PROTOS, type Result, stockClient } from './stock-client.js'
+import { descriptor as d, encodeDescriptor, NEEDS_PROTOS, type Result, standardClient } from './standard-client.js'
 
 const test = (name: string, body: (t: Test) => Promise<void>) => t.test(name, NEEDS_PROTOS, body)
 const DAY_S = 86_400
@@ -36,7 +36,7 @@ const resetHours = ({ statuses }: Result) =>
 async function start(t: Test, role?: 'leader' | 'follower', options: Partial<GatewayOptions> = {}) {
   const f = await gatewayCluster(t, role === undefined ? 1 : 3, options)
   const at = f[role ?? 'leader']
-  const client = stockClient(t, at.port)
+  const client = standardClient(t, at.port)
   return { ...f, ...at, call: (...args: Parameters<typeof client>) => f.run(client(...args)) }
 }
 
@@ -343,7 +343,7 @@ test('a configuration error is a gRPC error, and is logged and counted', async (
   }
   for (const [name, request] of Object.entries(invalid)) await fails(name, () => call(request))
   await fails('no quota', () => call([d(K)], { domain: '' }))
-  const gzip = stockClient(t, port, undefined, { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip })
+  const gzip = standardClient(t, port, undefined, { 'grpc.default_compression_algorithm': compressionAlgorithms.gzip })
   await fails('compressed', () => run(gzip([d(K)])))
   for (const [name, request] of Object.entries({
     take: [d({ quota: 'q' }), d(K)],
@@ -359,7 +359,7 @@ test('secrets and roles', async (t) => {
   const { quotas, call, run, api, port, logged } = await start(t, undefined, { secrets })
   await quotas.set({ bandwidths: ['9/day'] }, 'other')
   for (const wrong of [{}, { secret: 'a'.repeat(31) }, { secret: 'c'.repeat(32) }]) {
-    const client = stockClient(t, port)
+    const client = standardClient(t, port)
     t.equal((await run(client([d(K, 0)], { secret: secrets[0] }))).code, 'OK')
     t.equal((await run(client([d(K)], wrong))).code, 'UNAUTHENTICATED', 'each call needs the secret')
   }
@@ -390,13 +390,13 @@ test('TLS and client certificates', async (t) => {
       pair && Buffer.from(pair.key),
       pair && Buffer.from(pair.cert),
     )
-    return stockClient(t, port, channel, { 'grpc.ssl_target_name_override': 'member' })([d(K)], {
+    return standardClient(t, port, channel, { 'grpc.ssl_target_name_override': 'member' })([d(K)], {
       domain: 'api/keys',
     })
   }
   t.equal((await callWith()).code, 'UNAUTHENTICATED')
   t.equal((await callWith(new CertificateAuthority('other').issue('envoy'))).code, 'UNAUTHENTICATED')
-  t.equal((await stockClient(t, port)([d(K)])).code, 'UNAVAILABLE', 'plaintext')
+  t.equal((await standardClient(t, port)([d(K)])).code, 'UNAVAILABLE', 'plaintext')
   const tls = { ca: ca.cert, ...ca.issue('envoy') }
   t.same(balances(await callWith(tls)), ['OK 1/2 DAY'])
   t.match(await check(`api/keys?trustedHeader=key&${SLOW}`, K, tls), { status: 204, headers: { ratelimit: /;r=0;/ } })
@@ -414,7 +414,7 @@ test("a real server's log and metrics show a wrong quota name", async (t) => {
   const url = cluster.url(await cluster.settled('a'))
   const body = JSON.stringify({ ...perDay(1), perKey: true, whenUnavailable: 'deny' })
   await fetch(`${url}/v1/quotas/q`, { method: 'PUT', headers: JSON_TYPE, body })
-  const call = stockClient(t, port)
+  const call = standardClient(t, port)
   for (const [domain, code] of [
     ['q', 'OK'],
     ['q', 'OVER_LIMIT'],

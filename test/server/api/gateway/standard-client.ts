@@ -1,4 +1,4 @@
-/** A stock gRPC client of the rate limit service, built from Envoy's published definitions. */
+/** A standard gRPC client of the rate limit service, built from Envoy's published definitions. */
 import { existsSync, readFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
@@ -49,7 +49,7 @@ export const encodeDescriptor = (value: object): Buffer =>
   ).serialize(value)
 
 /** Returns a function that calls ShouldRateLimit, with descriptors for the domain `q` or with an encoded request. */
-export function stockClient(t: Test, port: number, channel = credentials.createInsecure(), options: object = {}) {
+export function standardClient(t: Test, port: number, channel = credentials.createInsecure(), options: object = {}) {
   const service = definitions!['envoy.service.ratelimit.v3.RateLimitService'] as ServiceDefinition
   const { path, requestSerialize, responseDeserialize } = service.ShouldRateLimit!
   const direct = { 'grpc.enable_http_proxy': 0, 'grpc.enable_retries': 0, 'grpc.use_local_subchannel_pool': 1 }

@@ -1,11 +1,11 @@
 /**
- * Sizes the stock: the tokens kept on hand for `tryTake`, which cannot wait for a draw. The DemandEstimator covers a
- * steady high rate. The stock covers rare calls and bursts: twice the largest recent burst, while calls keep coming.
+ * Sizes the prefetch buffer: the tokens kept on hand for `tryTake`, which cannot wait for a draw. The DemandEstimator covers a
+ * steady high rate. The buffer covers rare calls and bursts: twice the largest recent burst, while calls keep coming.
  */
 
-/** Calls within this time count as one burst. Also the minimum time between requests for stock. */
+/** Calls within this time count as one burst. Also the minimum time between refills. */
 export const BURST_MS = 250
-/** A burst is remembered for one to two times this long. After this long without a call, no stock is kept. */
+/** A burst is remembered for one to two times this long. After this long without a call, no buffer is kept. */
 const WARM_MS = 30_000
 
 interface Peak {
@@ -13,12 +13,12 @@ interface Peak {
   cost: number
 }
 
-export class Stock {
+export class PrefetchBuffer {
   /** Tokens requested in the current burst. `tryTake` updates it directly. */
   requested = 0
   /** The largest cost in the current burst. `tryTake` updates it directly. */
   largest = 0
-  /** The largest stock that the member last allowed. */
+  /** The largest buffer that the member last allowed. */
   allowed = Number.POSITIVE_INFINITY
   #current: Peak = { tokens: 0, cost: 0 }
   #previous: Peak = { tokens: 0, cost: 0 }
@@ -49,7 +49,7 @@ export class Stock {
     return 2 * Math.max(this.#current.tokens, this.#previous.tokens)
   }
 
-  /** The largest recent cost. A smaller stock would not cover it. */
+  /** The largest recent cost. A smaller buffer would not cover it. */
   get cost(): number {
     return Math.max(this.#current.cost, this.#previous.cost)
   }
