@@ -60,7 +60,7 @@ export class Fleet implements Callers {
     return { requests: sum('requests'), attempts: sum('attempts') }
   }
 
-  readonly cycle: Unit = (_lane: number, done: Done) => {
+  readonly cycle: Unit = (_user: number, done: Done) => {
     const number = this.#next++
     const client = this.#clients[this.#roundRobin?.next() ?? number % this.#clients.length]!
     void this.#cycle(client, this.#prefix + number).then((outcome) => done(outcome === SERVED, outcome))

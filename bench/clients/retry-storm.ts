@@ -34,7 +34,7 @@ export class RetryStorm implements Callers {
     return new RetryStorm(await Promise.all(Array.from({ length: count }, connect)), `bench/${name}/`)
   }
 
-  readonly cycle: Unit = (_lane: number, done: Done) => {
+  readonly cycle: Unit = (_user: number, done: Done) => {
     const number = this.#next++
     const connection = this.#connections[number % this.#connections.length]!
     // An attempt that timed out may have been granted, so each attempt uses a new name.

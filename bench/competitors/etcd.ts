@@ -50,8 +50,8 @@ function lock(grpc: GrpcClient, session: number, key: string, done: (ok: boolean
 
 function cyclesOn(clients: readonly GrpcClient[], label: string): Unit {
   let next = 0
-  return (lane: number, done: Done) => {
-    const session = lane % clients.length
+  return (user: number, done: Done) => {
+    const session = user % clients.length
     const grpc = clients[session]!
     const key = `${label}/${next++}`
     lock(grpc, session, key, (locked) => {
@@ -124,7 +124,7 @@ class EtcdDriver implements CompetitorCluster {
         done?.(Number(readField(reply, 3) ?? 0n) > 0)
       }),
     )
-    // Replies name only the lease, so each lane has its own. `count` must be at least the number of lanes.
+    // Replies name only the lease, so each virtual user has its own. `count` must be at least their number.
     return (n: number, done: Done) => {
       waiting.set(first + n, done)
       streams[clientIndex(n)]!(message([1, first + n]))

@@ -113,21 +113,21 @@ export class RedisServer implements CompetitorCluster {
   }
 
   /** `args` are the number of keys, the keys and the script's arguments. */
-  #run(lane: number, script: Script, args: readonly string[], onReply: (text: string) => void): void {
-    this.#connections[lane % this.#connections.length]!.send(['EVALSHA', this.#hashes.get(script)!, ...args], onReply)
+  #run(user: number, script: Script, args: readonly string[], onReply: (text: string) => void): void {
+    this.#connections[user % this.#connections.length]!.send(['EVALSHA', this.#hashes.get(script)!, ...args], onReply)
   }
 
-  #lock(lane: number, key: string, done: (ok: boolean) => void): void {
-    this.#run(lane, 'lock', ['2', key, 'fence', `holder-${lane}`, TTL], (token) => done(Number(token) > 0))
+  #lock(user: number, key: string, done: (ok: boolean) => void): void {
+    this.#run(user, 'lock', ['2', key, 'fence', `holder-${user}`, TTL], (token) => done(Number(token) > 0))
   }
 
   cycles(label: string): Unit {
     let next = 0
-    return (lane: number, done: Done) => {
+    return (user: number, done: Done) => {
       const key = `${label}/${next++}`
-      this.#lock(lane, key, (locked) => {
+      this.#lock(user, key, (locked) => {
         if (!locked) return done(false)
-        this.#run(lane, 'unlock', ['1', key, `holder-${lane}`], (text) => done(text === '1'))
+        this.#run(user, 'unlock', ['1', key, `holder-${user}`], (text) => done(text === '1'))
       })
     }
   }
@@ -139,9 +139,9 @@ export class RedisServer implements CompetitorCluster {
   async renewals(count: number): Promise<Unit> {
     await fill(count, HOLD_IN_FLIGHT, (n, done) => this.#lock(n, `renewed-${n}`, done))
     let next = 0
-    return (lane: number, done: Done) => {
+    return (user: number, done: Done) => {
       const n = next++ % count
-      this.#run(lane, 'renew', ['1', `renewed-${n}`, `holder-${n}`, TTL], (text) => done(text === '1'))
+      this.#run(user, 'renew', ['1', `renewed-${n}`, `holder-${n}`, TTL], (text) => done(text === '1'))
     }
   }
 
@@ -149,9 +149,9 @@ export class RedisServer implements CompetitorCluster {
   takes(keys: readonly string[], ratePerS: number, burst: number): Unit {
     let next = 0
     const [rate, full] = [String(ratePerS), String(burst)]
-    return (lane: number, done: Done) => {
+    return (user: number, done: Done) => {
       const key = keys[next++ % keys.length]!
-      this.#run(lane, 'bucket', ['1', key, rate, full, '1'], (text) => done(text === '1' || text === '0'))
+      this.#run(user, 'bucket', ['1', key, rate, full, '1'], (text) => done(text === '1' || text === '0'))
     }
   }
 
@@ -161,14 +161,14 @@ export class RedisServer implements CompetitorCluster {
     let admitted = 0
     const most = String(limit)
     return {
-      unit: (lane, done) => {
+      unit: (user, done) => {
         const key = keyOf(next++ % keys)
         const onReply = (text: string): void => {
           if (text === '1') admitted++
           done(text === '1')
         }
-        if (nextId === undefined) this.#run(lane, 'counter', ['1', key, most], onReply)
-        else this.#run(lane, 'counterOnce', ['2', key, `#${nextId()}`, most], onReply)
+        if (nextId === undefined) this.#run(user, 'counter', ['1', key, most], onReply)
+        else this.#run(user, 'counterOnce', ['2', key, `#${nextId()}`, most], onReply)
       },
       admitted: () => admitted,
       used: () => new Promise((resolve) => this.#run(0, 'sum', ['0'], (text) => resolve(Number(text)))),

@@ -31,8 +31,8 @@ interface ZooKeeperMember extends Member {
 
 function cyclesOn(sessions: readonly ZooKeeperSession[], label: string): Unit {
   let next = 0
-  return (lane: number, done: Done) => {
-    const session = sessions[lane % sessions.length]!
+  return (user: number, done: Done) => {
+    const session = sessions[user % sessions.length]!
     const path = `/${label}-${next++}`
     session.createEphemeral(path, (error) => {
       if (error !== 0) return done(false)

@@ -44,7 +44,7 @@ export interface DisturbedLoad {
 
 /** A cycle counts as goodput only if it is served within this time of its scheduled start. */
 const GOODPUT_LATENCY_MS = 1_000
-const LANES = 65_536
+const IN_FLIGHT_MAX = 65_536
 const LATE = OUTCOMES.indexOf('late')
 /** The cluster has recovered when goodput reaches this fraction of its level before the fault. */
 const RECOVERED_FRACTION = 0.95
@@ -75,7 +75,7 @@ export async function runDisturbedLoad({
     },
     kinds: OUTCOMES,
     ratePerS,
-    inFlightMax: LANES,
+    inFlightMax: IN_FLIGHT_MAX,
     seconds: before + during + after,
     warmSeconds: before / 2,
   })

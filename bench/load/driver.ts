@@ -14,8 +14,8 @@ import { Latency, type Percentiles } from '../measure/latency.js'
 
 /** Completes a unit. Call it exactly once, and never synchronously. `kind` is an index into the load's `kinds`. */
 export type Done = (ok: boolean, kind?: number) => void
-/** Starts one unit of work. Lanes are numbered from 0; each runs one unit at a time, always with the same `done`. */
-export type Unit = (lane: number, done: Done) => void
+/** Starts a unit of work. Virtual users are numbered from 0; each runs one at a time, always with the same `done`. */
+export type Unit = (user: number, done: Done) => void
 
 /** The driver's clock and timers, injectable so that tests can run in virtual time. */
 export interface Timing {
@@ -46,7 +46,7 @@ export interface ClosedLoopOptions extends LoadOptions {
 }
 export interface OpenLoopOptions extends LoadOptions {
   readonly ratePerS: number
-  /** Maximum units in flight. Further units wait for a lane, and the wait counts toward their latency. */
+  /** Maximum units in flight. Further units wait for a virtual user, which counts toward their latency. */
   readonly inFlightMax: number
 }
 
@@ -65,7 +65,7 @@ export interface LoadResult {
   readonly unfinished: number
   readonly latency: Percentiles
   readonly byKind: Readonly<Record<string, Percentiles>>
-  /** Open loop only: start delay caused by timers or by waiting for a lane. It is included in the latency. */
+  /** Open loop only: start delay caused by timers or by waiting for a virtual user. It is included in the latency. */
   readonly late: Percentiles
 }
 
@@ -83,8 +83,8 @@ interface Window {
   readonly byEnd: boolean
 }
 
-/** Lane bookkeeping and statistics, shared by both loops. */
-class Lanes {
+/** The state and statistics of the virtual users, shared by both loops. */
+class VirtualUsers {
   readonly intendedMs: Float64Array
   readonly done: Done[] = []
   readonly free: number[] = []
@@ -92,7 +92,7 @@ class Lanes {
   readonly #fromMs: number
   readonly #untilMs: number
   readonly #byEnd: boolean
-  readonly #onFree: (lane: number) => void
+  readonly #onFree: (user: number) => void
   readonly #unit: Unit
   readonly #observe: LoadOptions['observe']
   readonly #timing: Timing
@@ -107,7 +107,7 @@ class Lanes {
   #ended = 0
   #unfinished = 0
 
-  constructor(count: number, options: LoadOptions, timing: Timing, window: Window, onFree: (lane: number) => void) {
+  constructor(count: number, options: LoadOptions, timing: Timing, window: Window, onFree: (user: number) => void) {
     this.#fromMs = window.fromMs
     this.#untilMs = window.untilMs
     this.#byEnd = window.byEnd
@@ -119,28 +119,28 @@ class Lanes {
     this.#byKind = this.#kinds.map(() => new Latency())
     this.intendedMs = new Float64Array(count)
     this.#busy = new Uint8Array(count)
-    for (let lane = count - 1; lane >= 0; lane--) this.free.push(lane)
-    for (let lane = 0; lane < count; lane++) this.done.push((ok, kind = 0) => this.#finish(lane, ok, kind))
+    for (let user = count - 1; user >= 0; user--) this.free.push(user)
+    for (let user = 0; user < count; user++) this.done.push((ok, kind = 0) => this.#finish(user, ok, kind))
   }
 
-  begin(lane: number, intendedMs: number): void {
-    this.#busy[lane] = 1
-    this.intendedMs[lane] = intendedMs
+  begin(user: number, intendedMs: number): void {
+    this.#busy[user] = 1
+    this.intendedMs[user] = intendedMs
     this.inFlight++
     this.#starting = true
-    this.#unit(lane, this.done[lane]!)
+    this.#unit(user, this.done[user]!)
     this.#starting = false
   }
 
-  #finish(lane: number, ok: boolean, kind: number): void {
-    if (this.#busy[lane] === 0) throw new Error(`the unit in lane ${lane} called done() twice`)
+  #finish(user: number, ok: boolean, kind: number): void {
+    if (this.#busy[user] === 0) throw new Error(`the unit of virtual user ${user} called done() twice`)
     if (this.#starting) throw new Error('a unit must not call done() synchronously')
-    this.#busy[lane] = 0
+    this.#busy[user] = 0
     this.inFlight--
     this.#ended++
     const nowMs = this.#timing.now()
-    this.#count(this.intendedMs[lane]!, nowMs, ok, kind)
-    this.#onFree(lane)
+    this.#count(this.intendedMs[user]!, nowMs, ok, kind)
+    this.#onFree(user)
   }
 
   #count(intendedMs: number, endMs: number, ok: boolean, kind: number): void {
@@ -162,8 +162,8 @@ class Lanes {
   }
 
   giveUpBusy(nowMs: number): void {
-    for (let lane = 0; lane < this.#busy.length; lane++)
-      if (this.#busy[lane] === 1) this.giveUp(this.intendedMs[lane]!, nowMs)
+    for (let user = 0; user < this.#busy.length; user++)
+      if (this.#busy[user] === 1) this.giveUp(this.intendedMs[user]!, nowMs)
   }
 
   result(loop: 'open' | 'closed', load: number): LoadResult {
@@ -201,16 +201,16 @@ export function closedLoop(options: ClosedLoopOptions): Promise<LoadResult> {
     const end = () => {
       if (finished) return
       finished = true
-      lanes.giveUpBusy(timing.now())
-      resolve(lanes.result('closed', options.inFlight))
+      users.giveUpBusy(timing.now())
+      resolve(users.result('closed', options.inFlight))
     }
-    const onFree = (lane: number) => {
+    const onFree = (user: number) => {
       const nowMs = timing.now()
-      if (nowMs < untilMs) lanes.begin(lane, nowMs)
-      else if (lanes.inFlight === 0) end()
+      if (nowMs < untilMs) users.begin(user, nowMs)
+      else if (users.inFlight === 0) end()
     }
-    const lanes = new Lanes(options.inFlight, options, timing, { fromMs, untilMs, byEnd: true }, onFree)
-    for (let lane = 0; lane < options.inFlight; lane++) lanes.begin(lane, timing.now())
+    const users = new VirtualUsers(options.inFlight, options, timing, { fromMs, untilMs, byEnd: true }, onFree)
+    for (let user = 0; user < options.inFlight; user++) users.begin(user, timing.now())
     timing.later(untilMs - timing.now() + BENCH.drainMs, end)
   })
 }
@@ -230,37 +230,37 @@ export function openLoop(options: OpenLoopOptions): Promise<LoadResult> {
       if (finished) return
       finished = true
       const nowMs = timing.now()
-      lanes.giveUpBusy(nowMs)
-      for (; next < total; next++) lanes.giveUp(startMs + next * periodMs, nowMs)
-      resolve(lanes.result('open', options.ratePerS))
+      users.giveUpBusy(nowMs)
+      for (; next < total; next++) users.giveUp(startMs + next * periodMs, nowMs)
+      resolve(users.result('open', options.ratePerS))
     }
-    /** Starts all units that are due, while there are free lanes. */
+    /** Starts all units that are due, while there are free users. */
     const begin = () => {
       const nowMs = timing.now()
-      while (next < total && lanes.free.length > 0) {
+      while (next < total && users.free.length > 0) {
         const intendedMs = startMs + next * periodMs
         if (intendedMs > nowMs + NS_MS) break
         next++
-        if (intendedMs >= fromMs) lanes.late.record(Math.max(0, nowMs - intendedMs))
-        lanes.begin(lanes.free.pop()!, intendedMs)
+        if (intendedMs >= fromMs) users.late.record(Math.max(0, nowMs - intendedMs))
+        users.begin(users.free.pop()!, intendedMs)
       }
     }
-    /** No timer is set while all lanes are busy: the next unit to finish resumes the loop. */
+    /** No timer is set while all users are busy: the next unit to finish resumes the loop. */
     let timerSet = false
     const pump = () => {
       if (finished) return
       begin()
-      timerSet = next < total && lanes.free.length > 0
+      timerSet = next < total && users.free.length > 0
       if (timerSet) timing.later(Math.max(0, startMs + next * periodMs - timing.now()), pump)
-      else if (lanes.inFlight === 0) end()
+      else if (users.inFlight === 0) end()
     }
-    const onFree = (lane: number) => {
-      lanes.free.push(lane)
+    const onFree = (user: number) => {
+      users.free.push(user)
       if (next < total && !timerSet) pump()
       else if (next < total) begin()
-      if (next === total && lanes.inFlight === 0) end()
+      if (next === total && users.inFlight === 0) end()
     }
-    const lanes = new Lanes(options.inFlightMax, options, timing, { fromMs, untilMs, byEnd: false }, onFree)
+    const users = new VirtualUsers(options.inFlightMax, options, timing, { fromMs, untilMs, byEnd: false }, onFree)
     timing.later(untilMs - startMs + BENCH.drainMs, end)
     pump()
   })

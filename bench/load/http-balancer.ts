@@ -22,14 +22,14 @@ export class HttpBalancer {
     this.#members = urls.map((url) => new URL(url))
   }
 
-  /** Acquires a new name and releases it. Each lane has its own sequence, like a thread of the Python client. */
+  /** Acquires a new name and releases it. Each virtual user has its own sequence, like a Python thread. */
   cycles(prefix: string): Unit {
     const id = randomUUID()
     let next = 1
-    return (lane, done) => {
+    return (user, done) => {
       const number = next++
       const path = `/v1/leases/${prefix}-${number}`
-      const headers = { 'leasehold-sequence': `${id}-${lane}:${number}:${number}` }
+      const headers = { 'leasehold-sequence': `${id}-${user}:${number}:${number}` }
       this.#send({ method: 'PUT', path, headers, body: { holder: 'holder', ttlMs: TTL_MS } }, (grant) => {
         if (grant === null) return done(false)
         const { token } = JSON.parse(grant) as { token: number }

@@ -42,8 +42,8 @@ export class CountedTakes {
     let next = 0
     let admitted = 0
     return {
-      unit: (lane, done) => {
-        this.#sessions[lane % this.#sessions.length]!.take(quota, 1, keyOf(next++ % keys), (code) => {
+      unit: (user, done) => {
+        this.#sessions[user % this.#sessions.length]!.take(quota, 1, keyOf(next++ % keys), (code) => {
           if (code === OK) admitted++
           done(code === OK)
         })

@@ -9,8 +9,8 @@ const TTL_MS = 60_000
 
 export function rawCycles(sessions: readonly RawSession[], prefix: string): Unit {
   let next = 0
-  return (lane: number, done: Done) => {
-    const session = sessions[lane % sessions.length]!
+  return (user: number, done: Done) => {
+    const session = sessions[user % sessions.length]!
     const name = `${prefix}/${next++}`
     session.acquire(name, 'holder', TTL_MS, (code, fields) => {
       if (code !== OK) return done(false)

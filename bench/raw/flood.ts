@@ -58,7 +58,7 @@ export class RawFlood {
     return this.#sessions[this.#roundRobin.next()]!.session
   }
 
-  readonly cycle: Unit = (_lane: number, done: Done) => {
+  readonly cycle: Unit = (_user: number, done: Done) => {
     const session = this.#session()
     const name = this.#prefix + this.#next++
     session.acquire(name, 'holder', TTL_MS, (code, fields) => {
@@ -68,7 +68,7 @@ export class RawFlood {
   }
 
   /** An acquire whose deadline has already passed, which the server rejects from its header. Succeeds if rejected. */
-  readonly rejection: Unit = (_lane: number, done: Done) => {
+  readonly rejection: Unit = (_user: number, done: Done) => {
     const name = this.#prefix + this.#next++
     this.#session().acquire(name, 'holder', TTL_MS, (code) => done(outcomeOf(code) === REJECTED, outcomeOf(code)), 0)
   }

@@ -57,7 +57,7 @@ export class RawLeases {
   /** Each unit renews the next lease, round-robin. */
   renewals(): Unit {
     let next = 0
-    return (_lane: number, done: Done) => {
+    return (_user: number, done: Done) => {
       this.renew(next, done)
       next = next + 1 === this.tokens.length ? 0 : next + 1
     }

@@ -12,9 +12,9 @@ export function rawTakes(
   keys: readonly (string | null)[] = [null],
 ): Unit {
   let next = 0
-  return (lane, done) => {
+  return (user, done) => {
     next = (next + 1) % keys.length
     const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[lane % sessions.length]!.take(quota, 1, keys[next]!, onReply)
+    sessions[user % sessions.length]!.take(quota, 1, keys[next]!, onReply)
   }
 }

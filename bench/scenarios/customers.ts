@@ -82,7 +82,7 @@ function runRound(customers: Customers, sessions: MemberSessions): Promise<numbe
         sendNext()
       })
     }
-    for (let lane = 0; lane < IN_FLIGHT; lane++) sendNext()
+    for (let user = 0; user < IN_FLIGHT; user++) sendNext()
   })
 }
 

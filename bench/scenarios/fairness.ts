@@ -24,7 +24,7 @@ const AFTER_AT_LEAST = 0.95
 const OTHERS_AT_LEAST = 0.95
 const P99_TIMES = 2
 const IN_FLIGHT = 4_096
-const GREEDY_LANES = 8
+const GREEDY_IN_FLIGHT = 8
 const FULL_BURST = { name: 'bench/fairness/whole', tokens: 20, perMs: 1_000, burst: 20 }
 const FULL_BURST_AT_LEAST = 0.6
 const BACKOFF_MS_MAX = 200
@@ -186,14 +186,14 @@ async function measureServerDecisions(bench: Bench, cluster: Cluster, clients: r
     const next = () => {
       if (!state.stopped) session.take(`${PARENT.name}/0`, 1, null, () => setTimeout(next, 1))
     }
-    for (let lane = 0; lane < GREEDY_LANES; lane++) next()
+    for (let user = 0; user < GREEDY_IN_FLIGHT; user++) next()
   }
   const others = await Promise.all(Array.from({ length: TENANTS - 1 }, (_, i) => admits(i + 1)))
   state.stopped = true
   for (const session of sessions) session.close()
   bench.progress(`server-side decisions: ${others.map((share) => share.toFixed(3)).join(', ')}`)
   bench.note(
-    `Server-side decisions: the same tenants request each token from a member. The greedy tenant keeps ${GREEDY_LANES} requests in flight at each of the three members.`,
+    `Server-side decisions: the same tenants request each token from a member. The greedy tenant keeps ${GREEDY_IN_FLIGHT} requests in flight at each of the three members.`,
   )
   return [
     targetFigure(

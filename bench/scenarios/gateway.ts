@@ -41,14 +41,14 @@ let nextKey = 0
 async function send(port: number, path: string, inFlight: number, window: Window): Promise<LoadResult> {
   const head = `GET ${path} HTTP/1.1\r\nHost: bench\r\n${SECRET_HEADER}: ${SECRET}\r\nX-Api-Key: ${KEY_PREFIX}`
   const waiting: Done[] = []
-  const sockets = Array.from({ length: inFlight }, (_, lane) =>
+  const sockets = Array.from({ length: inFlight }, (_, user) =>
     connect({ port, host: '127.0.0.1', noDelay: true })
-      .on('data', (data) => waiting[lane]!(data.toString('latin1', 9, 12) === '204'))
-      .on('error', () => waiting[lane]?.(false)),
+      .on('data', (data) => waiting[user]!(data.toString('latin1', 9, 12) === '204'))
+      .on('error', () => waiting[user]?.(false)),
   )
-  const unit = (lane: number, done: Done) => {
-    waiting[lane] = done
-    sockets[lane]!.write(`${head}${nextKey++ % KEYS}\r\n\r\n`, 'latin1')
+  const unit = (user: number, done: Done) => {
+    waiting[user] = done
+    sockets[user]!.write(`${head}${nextKey++ % KEYS}\r\n\r\n`, 'latin1')
   }
   try {
     return await closedLoop({ unit, inFlight, ...window })
@@ -69,10 +69,10 @@ async function call(port: number, inFlight: number, window: Window): Promise<Loa
       ['grpc-timeout', '10S'],
     ])
   const clients = await Promise.all(Array.from({ length: Math.min(inFlight, GRPC_CONNECTIONS) }, open))
-  const unit = (lane: number, done: Done) => {
+  const unit = (user: number, done: Done) => {
     const key = nextKey++ % KEYS
     calls[key] ??= encodeCall(key)
-    clients[lane % clients.length]!.call(SHOULD_RATE_LIMIT, calls[key], (reply) =>
+    clients[user % clients.length]!.call(SHOULD_RATE_LIMIT, calls[key], (reply) =>
       done(reply !== null && readField(reply, 1) === 1n),
     )
   }

@@ -53,7 +53,7 @@ class Load {
   }
 
   start(): void {
-    for (let lane = 0; lane < IN_FLIGHT; lane++) this.#sendNext()
+    for (let user = 0; user < IN_FLIGHT; user++) this.#sendNext()
   }
 
   async end(): Promise<void> {
@@ -129,7 +129,7 @@ async function warmUp(bench: Bench, cluster: Cluster, sessions: MemberSessions):
       if (!stopped) sendNext()
     })
   }
-  for (let lane = 0; lane < IN_FLIGHT; lane++) sendNext()
+  for (let user = 0; user < IN_FLIGHT; user++) sendNext()
   await sleep(WARM * bench.seconds * 1_000)
   stopped = true
   while (inFlight > 0) await sleep(10)

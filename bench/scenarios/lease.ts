@@ -11,23 +11,23 @@ const KINDS = ['acquire', 'release'] as const
 const ACQUIRED = 0
 const RELEASED = 1
 
-/** Each lane alternates between acquiring a new name and releasing it, so every unit is one committed command. */
+/** Each virtual user acquires a new name and releases it in turn, so every unit is one committed command. */
 function acquireAndRelease(clients: readonly Client[], label: string): Unit {
   const held: (Lease | undefined)[] = []
   let next = 0
-  return (lane: number, done: Done) => {
-    const lease = held[lane]
+  return (user: number, done: Done) => {
+    const lease = held[user]
     if (lease !== undefined) {
-      held[lane] = undefined
+      held[user] = undefined
       lease.release().then(
         () => done(true, RELEASED),
         () => done(false, RELEASED),
       )
       return
     }
-    clients[lane % clients.length]!.acquire(`bench/lease/${label}/${next++}`, { ttl: '1m' }).then(
+    clients[user % clients.length]!.acquire(`bench/lease/${label}/${next++}`, { ttl: '1m' }).then(
       (granted) => {
-        held[lane] = granted
+        held[user] = granted
         done(true, ACQUIRED)
       },
       () => done(false, ACQUIRED),

@@ -28,7 +28,7 @@ const TIMEOUT_MS = 1_000
 const IN_FLIGHT = 256
 /** C is the median of this many measurements, each at least 1 s long. Their spread shows how steady the machine is. */
 const MEASUREMENTS = 3
-const LANES = 65_536
+const IN_FLIGHT_MAX = 65_536
 const LIBRARY_TIMES = [0.8, 0.9, 2, 5, 10]
 const RAW_TIMES = [2, 5, 10]
 /** The greedy client sends this multiple of each other client's rate. */
@@ -115,7 +115,7 @@ async function offer(
   for (const server of servers) server.watchRss()
   const warmSeconds = warmUpSeconds(seconds)
   const untilMs = wallMs() + (warmSeconds + seconds) * 1_000
-  const load = await openLoop({ unit, kinds: OUTCOMES, ratePerS, inFlightMax: LANES, seconds, warmSeconds })
+  const load = await openLoop({ unit, kinds: OUTCOMES, ratePerS, inFlightMax: IN_FLIGHT_MAX, seconds, warmSeconds })
   const result = await holders.takeStats()
   const probes = [...result.probes]
   let recoveredMs = recoveryMs(probes, untilMs, PROBE_THRESHOLD_MS)
@@ -272,7 +272,7 @@ async function measureGreedyClient(bench: Bench, cluster: Cluster, { perS }: Cap
   const seconds = referenceSeconds(bench.seconds)
   const warmSeconds = warmUpSeconds(bench.seconds)
   const ratePerS = Math.max(1, OTHERS_SHARE * perS)
-  const shape = { kinds: OUTCOMES, inFlightMax: LANES, seconds, warmSeconds }
+  const shape = { kinds: OUTCOMES, inFlightMax: IN_FLIGHT_MAX, seconds, warmSeconds }
   const runLightClients = () => openLoop({ ...shape, unit: others.cycle, ratePerS })
   try {
     const before = await runLightClients()

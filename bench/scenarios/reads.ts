@@ -17,9 +17,9 @@ const TTL_MS = 3_600_000
 
 function gets(sessions: readonly RawSession[], leases: RawLeases): Unit {
   let next = 0
-  return (lane: number, done: Done) => {
+  return (user: number, done: Done) => {
     const name = leases.name(next++ % LEASES)
-    sessions[lane % sessions.length]!.get(name, (code) => done(code === OK))
+    sessions[user % sessions.length]!.get(name, (code) => done(code === OK))
   }
 }
 
@@ -61,7 +61,7 @@ export const reads: Scenario = {
   },
 }
 
-/** Reorders the sessions so that consecutive lanes go to different members. */
+/** Reorders the sessions so that consecutive virtual users go to different members. */
 function interleaved(sessions: readonly RawSession[]): RawSession[] {
   const { connections } = BENCH
   return sessions.map(

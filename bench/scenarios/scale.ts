@@ -86,12 +86,12 @@ async function startSessionTarget(deployment: Deployment, name: string): Promise
   return { cluster, units: { 'Lock cycles': rawCycles(sessions, 'lock'), 'Allowance takes': unit } }
 }
 
-/** Gives each cluster its own lanes, numbered from 0. */
+/** Gives each cluster its own virtual users, numbered from 0. */
 function spread(targets: readonly Target<SessionLoad>[], load: SessionLoad): ClusterLoad {
   const { length } = targets
   return {
     clusters: targets.map(({ cluster }) => cluster),
-    unit: (lane, done) => targets[lane % length]!.units[load](Math.floor(lane / length), done),
+    unit: (user, done) => targets[user % length]!.units[load](Math.floor(user / length), done),
     inFlight: length * IN_FLIGHT_PER_CLUSTER,
   }
 }

@@ -6,7 +6,7 @@ import { VirtualTiming } from './virtual.js'
 function queueTarget(timing: VirtualTiming, serviceMs: number, stallMs = -1, untilMs = -1) {
   let freeMs = 0
   const begun: number[] = []
-  const unit = (_lane: number, done: Done) => {
+  const unit = (_user: number, done: Done) => {
     const nowMs = timing.now()
     begun.push(nowMs)
     let startMs = Math.max(nowMs, freeMs)
@@ -44,7 +44,7 @@ t.test('a stall shows in the percentiles with every unit that was due during it'
   t.ok(latency.p50 < 1, `p50 is unaffected by the stall (${latency.p50} ms)`)
   t.ok(latency.p90 > 550 && latency.p90 < 700, `p90 includes most of the stall (${latency.p90} ms)`)
   t.ok(latency.p99 > 900, `p99 includes nearly all of the stall (${latency.p99} ms)`)
-  t.ok(late.max > 900, 'waiting for a lane is recorded as start delay')
+  t.ok(late.max > 900, 'waiting for a virtual user is recorded as start delay')
 })
 
 t.test('a closed loop hides the same stall, so the result names the loop type', async (t) => {
@@ -64,7 +64,7 @@ t.test('units that never finish are recorded with their latency so far', async (
   timing.run()
   const { units, unfinished, latency } = await loop
   t.equal(units, 0)
-  t.equal(unfinished, 20, 'units without a lane count too')
+  t.equal(unfinished, 20, 'units without a virtual user count too')
   t.equal(latency.count, 20)
   t.ok(latency.p50 > 10_000, `from their intended start to the end of the drain (${latency.p50} ms)`)
 
@@ -77,11 +77,11 @@ t.test('a closed loop keeps inFlight units running, and counts those that finish
   const timing = new VirtualTiming()
   let inFlight = 0
   let most = 0
-  const unit = (lane: number, done: Done) => {
+  const unit = (user: number, done: Done) => {
     most = Math.max(most, ++inFlight)
     timing.later(10, () => {
       inFlight--
-      done(lane !== 3, lane % 2)
+      done(user !== 3, user % 2)
     })
   }
   const kinds = ['even', 'odd']
@@ -110,11 +110,11 @@ t.test('the observer sees each counted unit with its intended start', async (t) 
 t.test('completing a unit twice or synchronously throws', async (t) => {
   const timing = new VirtualTiming()
   t.rejects(
-    closedLoop({ unit: (_lane, done) => done(true), inFlight: 1, seconds: 1, timing }),
+    closedLoop({ unit: (_user, done) => done(true), inFlight: 1, seconds: 1, timing }),
     /must not call done\(\) synchronously/,
   )
   let twice: Done = () => {}
-  const unit = (_lane: number, done: Done) => {
+  const unit = (_user: number, done: Done) => {
     twice = done
   }
   void closedLoop({ unit, inFlight: 1, seconds: 1, warmSeconds: 0, timing })

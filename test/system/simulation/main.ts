@@ -19,7 +19,7 @@ import { SimulationWorker } from './simulation-worker.js'
 import { TAKE_SCENARIOS } from './takes/scenarios.js'
 
 const SHOWN_MAX = 10
-const LANES_MAX = 64
+const THREADS_MAX = 64
 const PROGRESS_MS = 60_000
 /** Exit code after SIGINT. */
 const INTERRUPTED = 130
@@ -28,7 +28,7 @@ interface CliOptions extends RunOptions {
   readonly seeds: number
   readonly from: number
   readonly minutes: number
-  readonly lanes: number
+  readonly threads: number
   /** Start no more seeds after a failure. */
   readonly stop: boolean
   /** Output file for the client history. */
@@ -56,22 +56,22 @@ function parseOptions(args: readonly string[]): CliOptions | null {
   const minutes = values.minutes === undefined ? Number.POSITIVE_INFINITY : Number(values.minutes)
   const one = values.seed !== undefined
   const seeds = one ? 1 : values.seeds !== undefined ? Number(values.seeds) : Number.isFinite(minutes) ? 2 ** 31 : 100
-  const [from, lanes] = [Number(values.seed ?? values.from), Number(values.lanes)]
+  const [from, threads] = [Number(values.seed ?? values.from), Number(values.lanes)]
   const sizes = values.sizes.split(',').map(Number)
-  const integers = [seeds, from, lanes, ...sizes].every((n) => Number.isInteger(n) && n > 0)
+  const integers = [seeds, from, threads, ...sizes].every((n) => Number.isInteger(n) && n > 0)
   const { once, stop, allowances } = values
   const file = values.history ?? null
   const history = file !== null
   const engine = ENGINE_NAMES.find((name) => name === values.engine)
-  if (engine === undefined || !integers || !(minutes > 0) || lanes > LANES_MAX || (history && !one)) return null
+  if (engine === undefined || !integers || !(minutes > 0) || threads > THREADS_MAX || (history && !one)) return null
   const takes = TAKE_SCENARIOS.find((name) => name === values.takes)
   if (values.takes !== undefined && (takes === undefined || allowances || history)) return null
-  return { engine, seeds, from, minutes, lanes, sizes, twice: !once, stop, allowances, takes, history, file }
+  return { engine, seeds, from, minutes, threads, sizes, twice: !once, stop, allowances, takes, history, file }
 }
 
 /** Runs all seeds on a pool of threads, until done or interrupted. */
 function runAll(
-  { engine, seeds, from, minutes, lanes, sizes, twice, stop, takes, allowances = false, history = false }: CliOptions,
+  { engine, seeds, from, minutes, threads, sizes, twice, stop, takes, allowances = false, history = false }: CliOptions,
   onOutcome: (outcome: Run) => void,
   interrupted: AbortSignal,
 ): Promise<void> {
@@ -93,14 +93,14 @@ function runAll(
       await worker.end()
     }
   }
-  return Promise.all(Array.from({ length: Math.min(lanes, seeds) }, run)).then(() => {})
+  return Promise.all(Array.from({ length: Math.min(threads, seeds) }, run)).then(() => {})
 }
 
 async function main(): Promise<number> {
   const cli = parseOptions(process.argv.slice(2))
   if (cli === null) {
     console.error(
-      '--engine takes raft or etcd, --seeds, --from, --lanes and --sizes take positive integers (at most 64 lanes), --minutes takes a positive number, --history requires --seed, and --takes takes denials, changes, quarter, partitions or outcomes and excludes --allowances and --history',
+      '--engine takes raft or etcd, --seeds, --from, --lanes and --sizes take positive integers (at most 64 threads), --minutes takes a positive number, --history requires --seed, and --takes takes denials, changes, quarter, partitions or outcomes and excludes --allowances and --history',
     )
     return 2
   }
