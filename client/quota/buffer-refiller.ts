@@ -1,4 +1,4 @@
-/** Keeps tokens on hand for a recent `tryTake` caller, by drawing before its buffer (prefetch-buffer.ts) runs low or expires. */
+/** Keeps tokens on hand for a recent `tryTake` caller, by drawing before its prefetch buffer runs low or expires. */
 
 import { DRAW_BUFFER } from '@leasehold/protocol'
 import { Alarm } from '../time/timer-wheel.js'

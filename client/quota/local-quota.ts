@@ -1,7 +1,7 @@
 /**
  * Decides takes locally, from an allotment: tokens that a member has granted in advance. Applies the replies to draws
- * (draw-sender.ts) and pauses. Between calls the quota only reports usage (usage-reporter.ts) and renews the buffer of a
- * recent `tryTake` caller (buffer-refiller.ts).
+ * (draw-sender.ts) and pauses. Between calls the quota only reports usage (usage-reporter.ts) and refills the prefetch
+ * buffer of a recent `tryTake` caller (buffer-refiller.ts).
  *
  * `tryTake` answers according to the state, and waiting takes are served in order from the same tokens:
  *

@@ -1,6 +1,7 @@
 /**
- * Sizes the prefetch buffer: the tokens kept on hand for `tryTake`, which cannot wait for a draw. The DemandEstimator covers a
- * steady high rate. The buffer covers rare calls and bursts: twice the largest recent burst, while calls keep coming.
+ * Sizes the prefetch buffer: the tokens kept on hand for `tryTake`, which cannot wait for a draw. The DemandEstimator
+ * covers a steady high rate. The buffer covers rare calls and bursts: twice the largest recent burst, while calls keep
+ * coming.
  */
 
 /** Calls within this time count as one burst. Also the minimum time between refills. */

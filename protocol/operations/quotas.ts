@@ -151,7 +151,7 @@ export const DRAWN = reply({
   ahead: optional(value<number>()),
   /** When a queued client should ask again. Members up to 0.2.0 omit it, and reject a draw's `waitMs`. */
   pollMs: optional(value<number>()),
-  /** In reply to DRAW_BUFFER, how many tokens the client may keep. It returns the rest. */
+  /** In reply to DRAW_BUFFER, how many tokens the client may keep in its prefetch buffer. It returns the rest. */
   stock: optional(value<number>()),
   /**
    * Present only while the quota or an ancestor is paused, and then positive. Nothing is granted, and the client has no

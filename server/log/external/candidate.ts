@@ -1,6 +1,6 @@
 /**
- * Acts on the failure detector's suspicion: challenges the leader, and takes over by compare-and-swap. The outcome is
- * learned only from the next poll, so it makes no difference whether the transaction was answered, lost or late.
+ * Acts on the failure detector's suspicion: challenges the leader, and takes over by compare-and-swap. A takeover's
+ * outcome is learned only from the next poll, so it does not matter whether the transaction was answered, lost or late.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Comparison, Transaction, TransactionResult } from '../../ports/index.js'

@@ -4,8 +4,9 @@
  *
  * - Nobody takes over while a reachable peer still hears the leader, so one broken link changes nothing.
  * - A member that lost a leader it used to hear, and whose reachable peers lost it too, takes over at once.
- * - Any other member first challenges the leader through etcd, so the sides of a partition do not depose each other in turn.
- * - A member that has just resumed from a pause also challenges it, because the reports that it reads may be old.
+ * - Any other member first challenges the leader through etcd. So the two sides of a partition do not depose each
+ *   other in turn.
+ * - A member that has just resumed from a pause also challenges first, because the reports that it reads may be old.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { LeaderValue } from './control.js'

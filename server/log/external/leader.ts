@@ -1,6 +1,6 @@
 /**
- * One leadership of this member, from the moment that it has read the whole log. It appends entries, answers challenges,
- * keeps the configuration equal to the registered members, and writes snapshots.
+ * One leadership of this member, from the moment that it has read the whole log. It appends entries, answers
+ * challenges, keeps the configuration equal to the registered members, and writes snapshots.
  */
 import {
   type ClusterMs,

@@ -117,7 +117,7 @@ export class SharedLimiter {
     return account.isContended(nowMs) || account.queue.get(session) !== undefined ? Number.POSITIVE_INFINITY : undefined
   }
 
-  /** What to draw to fill a client's prefetch buffer. At least one token, because only a grant extends the allotment. */
+  /** What to draw for a client's prefetch buffer. At least one token, because only a grant extends the allotment. */
   #bufferNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
     const buffer = { tokens, cost: least }
     const allowed = this.#deps.dispenser.allowedBuffer(account, session, buffer, nowMs)

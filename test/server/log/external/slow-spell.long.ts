@@ -1,5 +1,5 @@
 /**
- * While etcd answers 2 s late, in virtual time: failovers, leader and name challenges, starting members, offers and load.
+ * While etcd answers 2 s late, in virtual time: failovers, challenges, starting members, offers and load.
  */
 import { LIMITS, OFFER, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
