@@ -7,6 +7,7 @@
  *
  * It does not use `fetch`, which gives up on a response after five minutes; a wait may last an hour.
  */
+
 import { randomUUID } from 'node:crypto'
 import { ADDRCONFIG } from 'node:dns'
 import { lookup } from 'node:dns/promises'
@@ -18,7 +19,8 @@ import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration } from '../io/output.js'
 import { version } from '../version.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
-import { isFromOlderMember, responseError } from './problem.js'
+import { memberLacks } from './older-members.js'
+import { responseError } from './problem.js'
 import { type ClientTls, describeTlsFailure, type TlsPem, tlsReader } from './tls.js'
 
 /** Large enough for a page of events, each under 4 KiB. */
@@ -408,7 +410,7 @@ function errorCode({ body, cause }: CliError): unknown {
 function classifyFailure(failure: CliError): Verdict {
   const code = errorCode(failure)
   if (RETRYABLE.has(code)) return 'retry'
-  if (failure.body !== undefined && isFromOlderMember(failure.body)) return 'skip'
+  if (memberLacks('queryParameter', failure.body)) return 'skip'
   if (failure.body !== undefined) return MEMBER_REJECTIONS.get(code) ?? 'final'
   return failure.exitCode === EXIT.unavailable && failure.cause !== undefined ? 'skip' : 'final'
 }

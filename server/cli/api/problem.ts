@@ -4,6 +4,7 @@ import { ERRORS } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration, printable } from '../io/output.js'
 import type { Problem } from './bodies.js'
+import { memberLacks } from './older-members.js'
 
 /** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
 export function problemError(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
@@ -34,13 +35,9 @@ export function explainWithFlags(checks: FlagChecks): (error: CliError) => never
   }
 }
 
-/** The CLI sends only parameters that its own version knows. */
-export const isFromOlderMember = ({ code, detail }: Problem): boolean =>
-  code === 'INVALID_ARGUMENT' && String(detail).startsWith('unknown query parameter')
-
 function describeProblem(problem: Problem): string {
   const { code } = problem
-  if (isFromOlderMember(problem))
+  if (memberLacks('queryParameter', problem))
     return `${problem.detail}; the member is too old for this option, so upgrade it (${code})`
   if (code === 'LEASE_HELD' && problem.holder !== undefined) {
     return `held by ${problem.holder} for another ${formatDuration(problem.remainingMs ?? 0)} (${code})`

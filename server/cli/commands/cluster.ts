@@ -5,6 +5,7 @@ import { parseDuration } from '@leasehold/protocol'
 import { parseMember } from '../../member/cluster-list.js'
 import type { Body } from '../api/bodies.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../api/http-client.js'
+import { explainOlderMember } from '../api/older-members.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
 import { jsonLine, table } from '../io/output.js'
@@ -145,11 +146,7 @@ async function replaceStep(
   } catch (error) {
     const code = (error as CliError).body?.code
     if (code === 'OUTCOME_UNKNOWN' || code === 'SHUTTING_DOWN') return null
-    if (code === 'ROUTE_NOT_FOUND') {
-      const help = 'the server is too old for cluster replace: use cluster add, then cluster promote NAME@DIRECTORY'
-      throw new CliError(EXIT.rejected, help, (error as CliError).body)
-    }
-    throw error
+    return explainOlderMember('clusterReplace')(error)
   }
 }
 

@@ -9,6 +9,7 @@ import { hashKey, newKey } from '../../../api/access/keys.js'
 import type { Body } from '../../api/bodies.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { jsonLine, table } from '../../io/output.js'
@@ -84,7 +85,7 @@ const create = command({
           path: '/v1/access/keys',
           body: { principal, roles: settings.role, ttlMs, hash },
         })
-        .catch(explainOldServer),
+        .catch(explainOlderMember('keyExpiry')),
     )
   },
 })
@@ -155,12 +156,6 @@ async function registerKey(
     const help = `The key ${location}: run "leasehold access whoami" with it to check whether it was registered`
     throw new CliError(EXIT.unavailable, `${(error as Error).message}. ${help}`)
   }
-}
-
-/** 0.2.0 rejects the unknown field, so it never creates a key that lacks the requested expiry. */
-function explainOldServer(error: CliError): never {
-  if (!error.message.startsWith('unknown field: "ttlMs"')) throw error
-  throw new CliError(EXIT.rejected, 'the server does not support --expires: upgrade every member to 0.3.0', error.body)
 }
 
 function saveKey(path: string, key: string): void {

@@ -4,10 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type KeyRecords, type QuotaSpec, ROLE_CONDITION_FORMAT, USAGE_RECORD_FORMAT } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { type ApiRequest, type HttpClient, isInDoubt } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { conditionHeaders } from '../../flags/if-version.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import type { PoolBody } from '../pool/format.js'
-import { explainOlderServer } from '../quota/allowances.js'
 import { cannotKeepUsage, hasUsage, KEEP_USAGE, wouldEraseText } from '../quota/records.js'
 import type { Batch, Change } from './changes.js'
 import { isSameSpec } from './kind.js'
@@ -71,7 +71,7 @@ async function send(http: HttpClient, change: Change, support: Support): Promise
       const request = requestOf(change, version, support)
       if (change.kind.noun === 'quota' && change.after === null)
         return await pruneQuota(http, change, request, support.format)
-      await http.request(request).catch(explainOlderServer)
+      await http.request(request).catch(explainOlderMember('allowances'))
       return APPLIED
     } catch (error) {
       if (!(error instanceof CliError)) throw error

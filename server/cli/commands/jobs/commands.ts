@@ -1,6 +1,8 @@
 /** `leasehold jobs ...`: list, inspect and delete the recorded outcomes of jobs, leaders and partition groups. */
+
 import { OUTCOME_FORMAT } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, type Command, command, EXIT } from '../../framework/command.js'
@@ -12,12 +14,6 @@ const NOT_RECORDING = `the cluster records no outcomes before format ${OUTCOME_F
 const NONE = 'no outcomes are recorded: runOnce, lead, partitions and "leasehold run" record them from version 0.6.0'
 
 const jobPath = (name: string): string => `/v1/jobs/${encodeURIComponent(name)}`
-
-function explainOlderMember(error: unknown): never {
-  if (!(error instanceof CliError) || error.body?.code !== 'ROUTE_NOT_FOUND') throw error
-  const message = 'this member is too old to record outcomes: upgrade every member to 0.6.0 or later (ROUTE_NOT_FOUND)'
-  throw new CliError(error.exitCode, message, error.body)
-}
 
 const { prefix, ...pageFlags } = listFlags
 
@@ -55,7 +51,7 @@ const listJobs = command({
       },
       settings,
       io,
-    ).catch(explainOlderMember)
+    ).catch(explainOlderMember('outcomes'))
   },
 })
 
@@ -68,7 +64,7 @@ const getJob = command({
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io)
       .request<Body<'Job'>>({ method: 'GET', path: jobPath(name) })
-      .catch(explainOlderMember)
+      .catch(explainOlderMember('outcomes'))
     if (settings.json) return void io.out(jsonLine(response))
     const { body: job, dateMs } = response
     await io.out(formatPairs(describeJob(job, dateMs), io.color))
@@ -91,7 +87,7 @@ const deleteJob = command({
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io)
       .request<Body<'JobDeleted'>>({ method: 'DELETE', path: jobPath(name) })
-      .catch(explainOlderMember)
+      .catch(explainOlderMember('outcomes'))
     if (settings.json) io.out(jsonLine(response))
     if (!response.body.deleted) throw new CliError(EXIT.rejected, `no outcomes are recorded for ${name}`)
     if (!settings.json) io.out(`deleted the outcomes of ${name}\n`)

@@ -1,9 +1,11 @@
 /** `leasehold quota assignments`: streams the keys that have an assigned plan or an anchor. */
+
 import { csvText, LIMITS } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { CliError, command, type Io } from '../../framework/command.js'
+import { command, type Io } from '../../framework/command.js'
 import { csvOutput } from '../../io/csv.js'
 import { Columns, keyText } from '../../io/output.js'
 import { quotaPath } from './format.js'
@@ -33,13 +35,11 @@ export const assignments = command({
 
 export function readAssignments(http: HttpClient, name: string, signal: AbortSignal): AsyncGenerator<Page> {
   const [path, query] = [quotaPath(name, '/assignments'), { limit: String(LIMITS.pageMax) }]
-  return readPages<Page>(http, { path, query, field: 'assignments', explain }, signal)
-}
-
-function explain(error: CliError): never {
-  if (error.body?.code !== 'ROUTE_NOT_FOUND') throw error
-  const message = 'the server is too old to list assignments: upgrade every member (ROUTE_NOT_FOUND)'
-  throw new CliError(error.exitCode, message, error.body)
+  return readPages<Page>(
+    http,
+    { path, query, field: 'assignments', explain: explainOlderMember('assignments') },
+    signal,
+  )
 }
 
 function tableFormat(io: Io): Format<Assignment> {

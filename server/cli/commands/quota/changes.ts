@@ -3,13 +3,14 @@
 import { checkQuotaSpec, periodsOf, type QuotaSpec, quotaSettingChanges, updateQuotaSpec } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { explainWithFlags } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT } from '../../framework/command.js'
 import { formatPairs, jsonLine } from '../../io/output.js'
 import { warnOfDropped } from '../update/dropped.js'
-import { explainOlderServer, specToSend } from './allowances.js'
+import { specToSend } from './allowances.js'
 import { assignments } from './assignments.js'
 import { requireConditions } from './conditions.js'
 import { controlCommands } from './controls.js'
@@ -76,7 +77,7 @@ const set = command({
     const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body })
     const response = await http
       .request<Body<'QuotaSetResponse'>>(query)
-      .catch(explainOlderServer)
+      .catch(explainOlderMember('allowances'))
       .catch(explainWithFlags(specChecks(spec)))
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
     if (!before) return

@@ -1,13 +1,14 @@
 /** `leasehold quota key | grant | reset`: read and change one key of a per-key quota. */
+
 import { ANCHOR_MAX, DEFAULT_ANCHOR, DEFAULT_TIME_ZONE, PERIODS, zonedTimeFormatter } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { type ApiResponse, type HttpClient, idempotent } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { type CliError, type Command, command, type Io } from '../../framework/command.js'
 import { counted, formatDuration, jsonLine, keyText, table } from '../../io/output.js'
 import { isKnownTimeZone, zoneOffsetOf } from '../../io/zoned-time.js'
-import { explainOlderServer } from './allowances.js'
 import { balanceText, keyPath, limitsTable, quotaPath } from './format.js'
 import { findNamedPlan, readKeyActivity, tryGet } from './named-plan.js'
 import { jsonWithWaiting, waitingText, warnOfUnreported } from './takes.js'
@@ -134,7 +135,8 @@ const key = command({
       http.request(idempotent({ method: body ? 'PUT' : 'DELETE', path: keyPath(name, key, action), body }))
     const isNewAnchor = anchor !== undefined || settings['no-anchor']
     // First, so that an older server rejects the command before it has changed the plan.
-    if (isNewAnchor) await change('/anchor', anchor === undefined ? undefined : { anchor }).catch(explainOlderServer)
+    if (isNewAnchor)
+      await change('/anchor', anchor === undefined ? undefined : { anchor }).catch(explainOlderMember('allowances'))
     if (plan !== undefined || settings['no-plan']) await change('', plan === undefined ? undefined : { plan })
     const isChange = isNewAnchor || plan !== undefined || settings['no-plan']
     const response = await readKey(http, name, key, selected).catch((error: CliError) => {
@@ -204,7 +206,7 @@ const grant = command({
     const http = connect(settings, io)
     const response = await http
       .request<Body<'KeyChanged'>>(idempotent({ method: 'POST', path: keyPath(name, key, '/grant'), body }))
-      .catch(explainOlderServer)
+      .catch(explainOlderMember('allowances'))
     const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
     if (settings.json) return io.out(jsonLine(response))
     const denied = plan === undefined ? await readUnderDeniedPlan(http, name, key, io) : null

@@ -1,4 +1,5 @@
 /** What a quota stores about its keys: usage, assigned plans and anchors. A deletion keeps or erases them. */
+
 import { randomUUID } from 'node:crypto'
 import {
   ALLOWANCE_FORMAT,
@@ -10,7 +11,7 @@ import {
 } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
-import { isFromOlderMember } from '../../api/problem.js'
+import { memberLacks } from '../../api/older-members.js'
 import { CliError } from '../../framework/command.js'
 import { counted, formatDuration } from '../../io/output.js'
 import { quotaPath } from './format.js'
@@ -38,7 +39,7 @@ export function keptText(name: string, records: KeyRecords): string {
 
 /** Whether a deletion with `keepUsage` was rejected because the cluster does not support that. */
 export const cannotKeepUsage = ({ body }: CliError): boolean =>
-  body !== undefined && (body.code === 'UPGRADE_PENDING' || isFromOlderMember(body))
+  body?.code === 'UPGRADE_PENDING' || memberLacks('queryParameter', body)
 
 /**
  * Whether the cluster keeps the records of a quota that goes. If the caller may not read the format, this deletes a

@@ -1,8 +1,10 @@
 /** `leasehold quota subscribe`: starts a key's first month under a plan. */
+
 import type { Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { CliError, command } from '../../framework/command.js'
+import { command } from '../../framework/command.js'
 import { formatPairs, formatTime, jsonLine, keyText } from '../../io/output.js'
 import { keyPath } from './format.js'
 
@@ -37,7 +39,7 @@ export const subscribe = command({
     const query = { method: 'POST', path: keyPath(name, key, '/subscribe'), body: { plan }, repeatable: true } as const
     const response = await connect(settings, io)
       .request<Body<'Subscribed'>>(id === undefined ? query : idempotent(query, id))
-      .catch(explainOlderMember)
+      .catch(explainOlderMember('subscriptions'))
     if (settings.json) return io.out(jsonLine(response))
     const { anchor, startMs, endMs, replayed } = response.body
     const fields: [string, string][] = [
@@ -49,9 +51,3 @@ export const subscribe = command({
     io.out(`${outcome}\n${formatPairs(fields, io.color)}`)
   },
 })
-
-function explainOlderMember(error: CliError): never {
-  if (error.body?.code !== 'ROUTE_NOT_FOUND') throw error
-  const message = 'the server is too old for subscriptions: upgrade every member to 0.6.0 or later (ROUTE_NOT_FOUND)'
-  throw new CliError(error.exitCode, message, error.body)
-}

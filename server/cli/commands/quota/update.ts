@@ -1,4 +1,5 @@
 /** `leasehold quota update`: changes only the settings that its flags name. */
+
 import {
   ProtocolError,
   parseRateTime,
@@ -8,11 +9,11 @@ import {
   ratesOf,
   updateQuotaSpec,
 } from '@leasehold/protocol'
+import { explainOlderMember } from '../../api/older-members.js'
 import { connect } from '../../flags/client.js'
 import { CliError, command, EXIT } from '../../framework/command.js'
 import { QUOTAS } from '../apply/quota-kind.js'
 import { requireChange, runUpdate, updateFlags } from '../update/update.js'
-import { explainOlderServer } from './allowances.js'
 import { requireConditions } from './conditions.js'
 import { hasUsage, keepsRecords, removedPlanWarnings, wouldEraseText } from './records.js'
 import { buildUpdate, type ChangeSettings, changeFlags } from './update-flags.js'
@@ -45,7 +46,7 @@ export const update = command({
       return spec
     }
     const change = { kind: QUOTAS, changesOf: quotaSettingChanges, apply }
-    const { before, after } = await runUpdate<QuotaSpec>(http, change, call).catch(explainOlderServer)
+    const { before, after } = await runUpdate<QuotaSpec>(http, change, call).catch(explainOlderMember('allowances'))
     const warnings = updateWarnings(before, after, settings, settings['dry-run'])
     printWarnings(name, [...warnings, ...removedPlans, ...uncountedWarnings(before, after)], io)
   },

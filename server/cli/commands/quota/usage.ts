@@ -1,4 +1,5 @@
 /** `leasehold quota usage`: streams the usage of all keys. It exits 0 only if the report is complete. */
+
 import {
   DEFAULT_TIME_ZONE,
   LIMITS,
@@ -15,6 +16,7 @@ import {
 } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
+import { explainOlderMember } from '../../api/older-members.js'
 import { failedChecks } from '../../api/problem.js'
 import { getWithRetries } from '../../api/retry.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -22,7 +24,6 @@ import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { csvOutput } from '../../io/csv.js'
 import { Columns, formatDuration, keyText } from '../../io/output.js'
 import { isKnownTimeZone, zoneOffsetOf } from '../../io/zoned-time.js'
-import { explainOlderServer } from './allowances.js'
 import { quotaPath } from './format.js'
 import { type Format, jsonFormat, printReport, readPages } from './report.js'
 import { specOf } from './spec.js'
@@ -120,7 +121,7 @@ export function usagePages(
   signal?: AbortSignal,
 ): AsyncGenerator<Page> {
   const path = quotaPath(name, '/keys')
-  return readPages<Page>(http, { path, query, field: 'usage', explain: explainOlderServer }, signal)
+  return readPages<Page>(http, { path, query, field: 'usage', explain: explainOlderMember('allowances') }, signal)
 }
 
 /** `counted` is null if the quota is gone or is not per-key. `timeZone` is null if it is unknown. */
