@@ -50,7 +50,6 @@ import type {
   WaitingAdmitOptions,
 } from './quota/types.js'
 import { parseCallOptions, WAIT_OPTIONS } from './rpc/call-options.js'
-import { needingUpgrade } from './rpc/older-member.js'
 import { nullIf, sendRequest } from './rpc/request.js'
 import type { ClientStats } from './stats/types.js'
 import type {
@@ -147,13 +146,12 @@ export class Client extends LeaseClient {
     const options = parseRevokeArguments(args)
     const callOptions = parseCallOptions(this.#core, 'revoke', options, REVOKE_OPTIONS)
     const { token } = options
-    const sent = sendRequest(this.#core, callOptions, {
+    return sendRequest(this.#core, callOptions, {
       operation: LEASE_OPS.revoke,
       args: checked(() => ({ name: checkName(name, 'name'), token: token === undefined ? null : checkToken(token) })),
       ok: (revoked): number => revoked.token,
       error: nullIf('LEASE_NOT_FOUND'),
     })
-    return token === undefined ? sent : needingUpgrade(this.#core, 'revoke by token', sent)
   }
 
   /**

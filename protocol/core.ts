@@ -3,7 +3,8 @@
  * point imports this instead of the index, so that it does not load the modules for quotas, pools, history and the log.
  */
 export * from './access/credentials.js'
-export { checkCommand, decodeRequest, encodeRequest, type Sender } from './codec/layout.js'
+export { checkCommand, decodeRequest, encodeRequest, type Sender, type Sequence } from './codec/layout.js'
+export { isAbsent } from './codec/optional.js'
 export type { Reply, ReplyCodec, ReplyField, ReplyOf } from './codec/reply.js'
 export * from './errors.js'
 export * from './limits.js'
@@ -32,12 +33,14 @@ export {
   ALLOWANCES_REVISION,
   BATCH_COUNTS_REVISION,
   CONTROLS_REVISION,
+  FIRST_RELEASES,
   FIRST_REVISION,
   negotiateRevision,
   OUTAGE_POLICY_REVISION,
   QUOTA_CONDITION_REVISION,
   REVISION,
   REVISION_HEADER,
+  type Requirement,
   SUBSCRIPTION_REVISION,
   TAKE_COUNTS_REVISION,
   USAGE_RECORD_REVISION,

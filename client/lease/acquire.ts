@@ -14,7 +14,6 @@ import {
   checkTtlMs,
   durationMs,
   ERRORS,
-  encodeRequest,
   GRANTED,
   HELD,
   type JobHeld,
@@ -29,7 +28,7 @@ import {
 import { abortedError, checked, invalidArgument, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
+import { encodeAttempt } from '../rpc/older-member.js'
 import { grantError, PendingToken, type RequestOptions } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
@@ -47,7 +46,7 @@ import type { WorkOptions } from './with-lease.js'
 
 export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
   readonly grants: LeaseDeps['grants']
-  readonly connections: GrantDeps['connections'] & RevisionDeps['connections']
+  readonly connections: GrantDeps['connections']
   /** The default holder name. */
   readonly holder: string
   readonly cancellations: AcquireCancellations
@@ -188,14 +187,14 @@ class AcquireCall extends Call {
     return Math.min(Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs()), LIMITS.waitMsMax)
   }
 
-  override fields(): readonly unknown[] {
+  override fields(revision: number): readonly unknown[] {
     // Giving up would cost an unlimited wait its place.
     this.persistent = this.queued && this.isUnlimited()
     const args =
       this.args.waitMs === 0
         ? this.args
         : { ...this.args, waitMs: Math.ceil(this.queuedForMs()), waitForever: this.#waitForever }
-    return encodeRequest(LEASE_OPS.acquire, args, this.#token.forAttempt())
+    return encodeAttempt(this, revision, LEASE_OPS.acquire, args, this.#token.forAttempt())
   }
 
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
@@ -246,8 +245,7 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
   for (;;) {
     // After a missed offer, the next request queues for the rest of the wait. If none is left, it is the last one.
     const mayQueue = deps.clocks.monotonicMs() < waitEndMs
-    const sent = sendAcquire(deps, args, waitEndMs)
-    const { call, reply } = await (args.slots === 1 ? sent : needingUpgrade(deps, `slots: ${args.slots}`, sent))
+    const { call, reply } = await sendAcquire(deps, args, waitEndMs)
     if (reply.code !== OK && reply.code !== OFFERED) {
       deps.session.answered(call.seq)
       if (reply.code === ERRORS.LEASE_LOST.wire && mayQueue && (call.queued || call.attempt > 1)) continue
@@ -303,7 +301,8 @@ function sendAcquire(
       stop()
       // A throttled acquire was never sent and cost the member nothing, so it is retried while its wait lasts.
       const delayMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
-      const isUnknown = error.code === 'INVALID_ARGUMENT'
+      // The rejection has the member's own code, which may be about a field that the request can do without.
+      const isUnknown = (error.code === 'UPGRADE_PENDING' ? call.rejection : error)?.code === 'INVALID_ARGUMENT'
       // A cluster before format 7 rejects `record`. There the work runs without one, unless it has attempts.
       if (isUnknown && args.attempts !== undefined) reject(attemptsUnsupported(args, error))
       else if (isUnknown && args.record !== undefined)

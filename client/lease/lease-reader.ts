@@ -16,7 +16,6 @@ import {
 import { abortedError, checked, LeaseholdError } from '../errors.js'
 import { PAGE_OPTIONS, parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
-import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
 import { nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timeline } from '../time/clocks.js'
@@ -34,7 +33,7 @@ const REFRESH_FRACTION = 3 / 4
 const AGE_MS_MAX = 2 ** 40
 
 export interface LeaseReaderDeps extends RpcDeps, LoadingCacheDeps {
-  readonly connections: LoadingCacheDeps['connections'] & RevisionDeps['connections']
+  readonly connections: LoadingCacheDeps['connections']
   /** Whether the client's caches are enabled. */
   readonly cache: boolean
   readonly timeline: Timeline
@@ -71,8 +70,7 @@ export class LeaseReader {
       token: options.token === undefined ? null : checkToken(options.token),
     }))
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
-    if (token !== null)
-      return this.#toInfo(await needingUpgrade(this.#deps, 'get by token', this.#read(name, token, callOptions)))
+    if (token !== null) return this.#toInfo(await this.#read(name, token, callOptions))
     const useCache = this.#deps.cache && maxAgeMs + maxStaleMs > 0
     const cached = useCache ? this.#cache.get(name) : undefined
     const ageMs = cached === undefined ? Number.POSITIVE_INFINITY : this.#ageMs(cached)

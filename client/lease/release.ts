@@ -18,6 +18,7 @@ import {
 } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
+import { encodeAttempt } from '../rpc/older-member.js'
 import { grantError, type RequestDeps, type RequestOptions } from '../rpc/request.js'
 import { withTimeout } from '../time/sleep.js'
 import type { TimerWheel } from '../time/timer-wheel.js'
@@ -94,14 +95,14 @@ export class ReleaseCall extends Call {
     this.#resolve(reason)
   }
 
-  override fields(): readonly unknown[] {
+  override fields(revision: number): readonly unknown[] {
     const { info, keepUntilMs, outcomes } = this.#grant
     const keepMs = keepUntilMs === null ? 0 : Math.floor(keepUntilMs - this.#deps.clocks.monotonicMs())
     // A cluster before format 6 rejects this, and the lease expires instead.
     if (keepMs > 0) return encodeRequest(LEASE_OPS.release, { ...info, keepMs, ...outcomes?.forRelease() })
     if (outcomes !== null) return encodeRequest(LEASE_OPS.release, { ...info, ...outcomes.forRelease() })
     if (info.worker === undefined) return encodeRequest(LEASE_OPS.release, info)
-    return encodeRequest(WORKER_OPS.workerLeave, { ...workerArgs(info), ...this.#exit })
+    return encodeAttempt(this, revision, WORKER_OPS.workerLeave, { ...workerArgs(info), ...this.#exit })
   }
 
   override answered(code: number, fields: readonly unknown[]): void {

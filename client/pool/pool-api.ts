@@ -9,12 +9,10 @@ import {
   type PoolSpec,
   poolOfFields,
   poolSettingChanges,
-  routingFields,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions } from '../rpc/call-options.js'
 import { CHANGE_OPTIONS, conditionalUpdate, conditionOf } from '../rpc/conditional-update.js'
-import { needingUpgrade } from '../rpc/older-member.js'
 import { nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { UpdateOptions, WaitOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
@@ -132,10 +130,7 @@ export class PoolApi {
     callOptions: RequestOptions,
   ): Promise<number> {
     const args = { name, spec, ifVersion }
-    const request = sendRequest(this.#deps, callOptions, { operation: POOL_OPS.poolSet, args, ...VERSION_OR_NULL })
-    return (await (routingFields(spec).length > 0
-      ? needingUpgrade(this.#deps, 'metaBytesMax or sizedTenantsMax', request)
-      : request))!
+    return (await sendRequest(this.#deps, callOptions, { operation: POOL_OPS.poolSet, args, ...VERSION_OR_NULL }))!
   }
 
   async delete(name: string, options: PoolChangeOptions): Promise<boolean> {

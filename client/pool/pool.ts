@@ -15,7 +15,6 @@ import { checked, LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
 import type { Shutdown } from '../lease/shutdown.js'
 import { parseCallOptions } from '../rpc/call-options.js'
-import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import { checkDestructiveOptions } from '../util/destructive-options.js'
@@ -285,8 +284,7 @@ export class Pool {
 
   #change<D extends CommandOperation>(method: string, operation: D, args: () => ArgsOf<D>, options: WaitOptions) {
     const callOptions = parseCallOptions(this.#deps(), method, options)
-    const request = sendRequest(this.#deps(), callOptions, { operation, args: checked(args), ok: ignore })
-    return needingUpgrade(this.#deps(), `${method}()`, request)
+    return sendRequest(this.#deps(), callOptions, { operation, args: checked(args), ok: ignore })
   }
 
   #resolve({ ids }: IsolatedShard): PoolShard {

@@ -21,7 +21,6 @@ import type { GrantTable } from '../lease/grant-table.js'
 import { DISPOSE_MS } from '../lease/release.js'
 import { claim, startRenewal } from '../lease/renewals.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
 import { grantError, sendRequest } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
@@ -41,7 +40,7 @@ const LEAVE_OPTIONS: KnownOptions<LeaveOptions> = { ...WAIT_OPTIONS, keepPlace: 
 const RETRY_MS_MIN = 100
 
 export interface PoolWorkerDeps extends RpcDeps, GrantDeps, SleepDeps {
-  readonly connections: GrantDeps['connections'] & RevisionDeps['connections']
+  readonly connections: GrantDeps['connections']
   /** The client's name. */
   readonly name: string
   readonly grants: GrantTable
@@ -149,8 +148,7 @@ export class PoolWorker implements AsyncDisposable {
     if (signal?.aborted) throw abortedError(signal, 'no')
     const callOptions = parseCallOptions(this.#deps, 'leave', options, LEAVE_OPTIONS)
     this.#keepPlace ??= checked(() => checkBoolean(options.keepPlace ?? false, 'keepPlace'))
-    const request = this.#grant.release(callOptions, { keepPlace: this.#keepPlace })
-    return (await (this.#keepPlace ? needingUpgrade(this.#deps, 'keepPlace', request) : request)) === null
+    return (await this.#grant.release(callOptions, { keepPlace: this.#keepPlace })) === null
   }
 
   /**
@@ -255,7 +253,7 @@ async function join(
   supersedes: number | undefined,
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
-  const sent = sendRequest(deps, callOptions, {
+  const grant = await sendRequest(deps, callOptions, {
     operation: WORKER_OPS.workerJoin,
     args: { name: pool, worker: id, zone, weight, ttlMs, supersedes, meta, takeover },
     ok: (granted, mark) => {
@@ -274,6 +272,5 @@ async function join(
       throw new LeaseHeldError(name, held.holder, held.remainingMs, held.meta)
     },
   })
-  const grant = await (meta !== undefined || takeover ? needingUpgrade(deps, 'meta or takeover', sent) : sent)
   return grant.usable ? grant : claim(deps, grant, ttlMs, callOptions.signal)
 }

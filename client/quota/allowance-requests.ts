@@ -15,11 +15,10 @@ import {
   withBillable,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
-import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { ignore } from '../rpc/request.js'
+import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { ignore, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
-import { ALLOWANCES, type MemberDeps, SUBSCRIPTIONS, sendIfSupported, usageRecordFeature } from './allowance-support.js'
 import { keyInfoOf, newAdjustmentId } from './key-adjustments.js'
 import type {
   AssignmentListOptions,
@@ -48,7 +47,7 @@ const ASSIGNMENT_OPTIONS: KnownOptions<AssignmentListOptions> = { ...WAIT_OPTION
 const IDEMPOTENCY_KEY_BYTES_MAX = 255
 
 export function grantTokens(
-  deps: MemberDeps,
+  deps: RpcDeps,
   name: string,
   key: string,
   tokens: number,
@@ -65,19 +64,14 @@ export function grantTokens(
     request: requestId(deps, 'grant:', idempotencyKey),
     ...(plan !== undefined && { plan: checkName(plan, 'plan') }),
   }))
-  return sendIfSupported(deps, callOptions, ALLOWANCES, {
+  return sendRequest(deps, callOptions, {
     operation,
     args,
     ok: (reply) => ({ ...keyInfoOf(reply), replayed: reply.replayed }),
   })
 }
 
-export function subscribe(
-  deps: MemberDeps,
-  name: string,
-  key: string,
-  options: SubscribeOptions,
-): Promise<Subscription> {
+export function subscribe(deps: RpcDeps, name: string, key: string, options: SubscribeOptions): Promise<Subscription> {
   if (options?.plan === undefined)
     throw invalidArgument(
       "subscribe needs a plan, such as { plan: 'pro' }, or { plan: null } for the quota's own limits",
@@ -91,16 +85,16 @@ export function subscribe(
     plan: operation.fields.plan.check(options.plan, 'plan'),
     request: requestId(deps, SUBSCRIPTION_ID_PREFIX, options.idempotencyKey),
   }))
-  return sendIfSupported(deps, callOptions, SUBSCRIPTIONS, { operation, args, ok: (reply) => reply })
+  return sendRequest(deps, callOptions, { operation, args, ok: (reply) => reply })
 }
 
-function requestId(deps: MemberDeps, prefix: string, idempotencyKey: string | undefined): string {
+function requestId(deps: RpcDeps, prefix: string, idempotencyKey: string | undefined): string {
   if (idempotencyKey === undefined) return newAdjustmentId(deps)
   return `${prefix}${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`
 }
 
 export function setKeyAnchor(
-  deps: MemberDeps,
+  deps: RpcDeps,
   name: string,
   key: string,
   anchor: number | null,
@@ -113,11 +107,11 @@ export function setKeyAnchor(
     key: checkQuotaKey(key),
     anchor: anchor === null ? null : checkInteger(anchor, 'anchor', 1, ANCHOR_MAX),
   }))
-  return sendIfSupported(deps, callOptions, ALLOWANCES, { operation, args, ok: ignore })
+  return sendRequest(deps, callOptions, { operation, args, ok: ignore })
 }
 
 /** A member scans a bounded number of keys per request, and may find no usage among them. Such pages are skipped. */
-export async function listUsage(deps: MemberDeps, name: string, options: UsageListOptions): Promise<BillableUsagePage> {
+export async function listUsage(deps: RpcDeps, name: string, options: UsageListOptions): Promise<BillableUsagePage> {
   const callOptions = parseCallOptions(deps, 'listUsage', options, USAGE_OPTIONS)
   const { window = 'current', endedSince, per = null, key, after = null, limit = LIMITS.pageDefault } = options
   if (endedSince !== undefined && options.window !== undefined)
@@ -135,16 +129,18 @@ export async function listUsage(deps: MemberDeps, name: string, options: UsageLi
     ...(endedSince !== undefined && { endedSinceMs: unixMsOf(endedSince, 'endedSince') }),
     ...(key !== undefined && { key: checkQuotaKey(key) }),
   }))
-  const newer = endedSince !== undefined ? 'endedSince' : key !== undefined ? 'key' : null
-  const feature = newer === null ? ALLOWANCES : usageRecordFeature(`listUsage() with ${newer}`)
   const deadlineMs = deps.clocks.monotonicMs() + callOptions.timeoutMs
   for (;;) {
     const timeoutMs = deadlineMs - deps.clocks.monotonicMs()
-    const page = await sendIfSupported(deps, { ...callOptions, timeoutMs }, feature, {
-      operation,
-      args,
-      ok: ({ usage, next }) => ({ usage: usage.map(billableUsageOf), next }),
-    })
+    const page = await sendRequest(
+      deps,
+      { ...callOptions, timeoutMs },
+      {
+        operation,
+        args,
+        ok: ({ usage, next }) => ({ usage: usage.map(billableUsageOf), next }),
+      },
+    )
     if (page.usage.length > 0 || page.next === null) return page
     args.after = page.next
   }
@@ -165,11 +161,7 @@ function unixMsOf(date: unknown, field: string): number {
   )
 }
 
-export function listAssignments(
-  deps: MemberDeps,
-  name: string,
-  options: AssignmentListOptions,
-): Promise<AssignmentPage> {
+export function listAssignments(deps: RpcDeps, name: string, options: AssignmentListOptions): Promise<AssignmentPage> {
   const callOptions = parseCallOptions(deps, 'listAssignments', options, ASSIGNMENT_OPTIONS)
   const { after = null, limit = LIMITS.pageDefault } = options
   const operation = ALLOWANCE_OPS.keyAssignments
@@ -178,6 +170,5 @@ export function listAssignments(
     after: operation.fields.after.check(after, 'after'),
     limit: operation.fields.limit.check(limit, 'limit'),
   }))
-  const feature = usageRecordFeature('listAssignments()')
-  return sendIfSupported(deps, callOptions, feature, { operation, args, ok: (page) => page })
+  return sendRequest(deps, callOptions, { operation, args, ok: (page) => page })
 }

@@ -10,8 +10,8 @@ import {
   USAGE_RECORD_REVISION,
 } from '@leasehold/protocol'
 import { checked } from '../errors.js'
-import type { RequestDeps, RequestOptions } from '../rpc/request.js'
-import { type MemberDeps, sendIfSupported, usageRecordFeature } from './allowance-support.js'
+import { type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
+import type { MemberDeps } from './allowance-support.js'
 import type { KeyInfo, ResetOptions } from './types.js'
 
 /** Returns a unique id for an adjustment, so that the cluster applies it once however often it is sent. */
@@ -70,7 +70,7 @@ export function adjustKey(
     if (plan !== undefined && plan !== null) checkName(plan, 'plan')
     if (only !== undefined) QUOTA_OPS.keyChange.fields.only.check(only, 'only')
   })
-  return sendIfSupported(deps, options, only === undefined ? null : usageRecordFeature('resetKey() with only'), {
+  return sendRequest(deps, options, {
     operation: QUOTA_OPS.keyChange,
     get args() {
       return adjustmentArgs(deps, adjustment, request)

@@ -38,7 +38,7 @@ export function sendTake(
   if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
   const { abandonedTakes, calls, clocks } = deps
   const take = { mode, items: checkedItems }
-  const call = newer === undefined ? new TakeCall(take) : new TakeCallWithOptions(deps, take, newer)
+  const call = newer === undefined ? new TakeCall(take) : new TakeCallWithOptions(take, newer)
   const stopListening = onAbort(signal, () => {
     if (call.state === STATE.idle && call.id !== 0) return
     calls.withdraw(call)

@@ -6,6 +6,7 @@ import {
   checkName,
   checkQuotaKey,
   checkQuotaSpec,
+  QUOTA_GET_FOR_UPDATE,
   QUOTA_OPS,
   type QuotaRow,
   type QuotaSpec,
@@ -22,13 +23,12 @@ import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { CHANGE_OPTIONS, conditionalUpdate, conditionOf } from '../rpc/conditional-update.js'
 import { atMost } from '../rpc/loading-cache.js'
-import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { SleepDeps } from '../time/sleep.js'
 import type { UpdateOptions, WaitOptions } from '../types.js'
 import { type KnownOptions, type OptionWarnings, warnOnce } from '../util/unknown-options.js'
 import { billableUsageOf } from './allowance-requests.js'
-import { CONDITIONS, featureOfSpec, sendIfSupported, specForMember, usageRecordFeature } from './allowance-support.js'
+import { specForMember } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
 import { adjustKey, keyInfoOf } from './key-adjustments.js'
 import { sendTake } from './key-requests.js'
@@ -132,7 +132,7 @@ export class QuotaApi {
   check(quota: string, key: string | null, options: CheckOptions): Promise<Admission> {
     const callOptions = parseCallOptions(this.#deps, 'check', options, CHECK_OPTIONS)
     const items = [{ quota, key, cost: options.cost, plan: options.plan }]
-    return needingUpgrade(this.#deps, 'check()', sendTake(this.#deps, TAKE.check, items, callOptions))
+    return sendTake(this.#deps, TAKE.check, items, callOptions)
   }
 
   takeAll(items: readonly QuotaItem[], options: WaitOptions): Promise<Admission> {
@@ -155,8 +155,8 @@ export class QuotaApi {
       method: 'updateQuota',
       name: checked(() => checkName(name, 'name')),
       read: (callOptions) =>
-        sendIfSupported(this.#deps, callOptions, CONDITIONS, {
-          operation: QUOTA_OPS.quotaGet,
+        sendRequest(this.#deps, callOptions, {
+          operation: QUOTA_GET_FOR_UPDATE,
           args: { name },
           ok: ({ quota }) => ({ version: quota.version, spec: quotaOfFields(quota.spec, 0).spec }),
         }),
@@ -171,7 +171,7 @@ export class QuotaApi {
 
   #write(name: string, spec: QuotaSpec, ifVersion: number | undefined, options: RequestOptions): Promise<number> {
     const deps = this.#deps
-    return sendIfSupported(deps, options, ifVersion === undefined ? featureOfSpec(spec) : CONDITIONS, {
+    return sendRequest(deps, options, {
       operation: QUOTA_OPS.quotaSet,
       get args() {
         return { name, spec: specForMember(deps, spec), ifVersion }
@@ -186,8 +186,7 @@ export class QuotaApi {
     if (typeof keepUsage !== 'boolean')
       throw invalidArgument(`keepUsage must be true or false, not ${inspect(keepUsage)}`)
     const ifVersion = conditionOf(options)
-    const feature = keepUsage ? usageRecordFeature('deleteQuota() with keepUsage') : null
-    const deleted = await sendIfSupported(this.#deps, callOptions, ifVersion === undefined ? feature : CONDITIONS, {
+    const deleted = await sendRequest(this.#deps, callOptions, {
       operation: QUOTA_OPS.quotaDelete,
       args: { name: checked(() => checkName(name, 'name')), ifVersion, ...(keepUsage && { keepUsage }) },
       ok: ({ version }) => version !== 0,

@@ -2,7 +2,6 @@
 
 import { checkInteger, durationMs, LIMITS, QUOTA_OPS } from '@leasehold/protocol'
 import { checked } from '../errors.js'
-import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
 import { type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
 
 /** Parses the length of a pause or block. Throws INVALID_ARGUMENT. */
@@ -12,7 +11,7 @@ export function parseSuspensionMs(duration: unknown): number {
 
 /** Pauses the quota, or blocks `key` if it is not null. 0 ms ends that. Resolves with the time that is left of it. */
 export function suspend(
-  deps: RequestDeps & RevisionDeps,
+  deps: RequestDeps,
   quota: string,
   key: string | null,
   ms: number,
@@ -20,9 +19,7 @@ export function suspend(
 ): Promise<number> {
   const args = { name: quota, durationMs: ms }
   const ok = ({ remainingMs }: { remainingMs: number }) => remainingMs
-  const sent =
-    key === null
-      ? sendRequest(deps, options, { operation: QUOTA_OPS.quotaPause, args, ok })
-      : sendRequest(deps, options, { operation: QUOTA_OPS.keyBlock, args: { ...args, key }, ok })
-  return needingUpgrade(deps, key === null ? 'pauses' : 'blocks', sent)
+  return key === null
+    ? sendRequest(deps, options, { operation: QUOTA_OPS.quotaPause, args, ok })
+    : sendRequest(deps, options, { operation: QUOTA_OPS.keyBlock, args: { ...args, key }, ok })
 }

@@ -7,7 +7,6 @@ import {
   ERRORS,
   EXCEEDED,
   type Exceeded,
-  encodeRequest,
   type KeyUsage,
   OK,
   OP,
@@ -21,9 +20,9 @@ import {
 } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
+import { encodeAttempt } from '../rpc/older-member.js'
 import { outcomeError } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
-import type { MemberDeps } from './allowance-support.js'
 import type { Admission } from './types.js'
 
 /** An admission, with what the member adds in reply to ESTIMATED and WITH_USAGE. */
@@ -57,8 +56,8 @@ export class TakeCall extends Call {
     this.unresolved = 1
   }
 
-  override fields(): readonly unknown[] {
-    return encodeRequest(QUOTA_OPS.take, { take: this.take })
+  override fields(revision: number): readonly unknown[] {
+    return encodeAttempt(this, revision, QUOTA_OPS.take, { take: this.take })
   }
 
   override awaitsLaterAttempt(code: number, fields: readonly unknown[]): boolean {
@@ -117,18 +116,16 @@ export const WITH_USAGE: NewerOptions = { revision: USAGE_RECORD_REVISION, optio
 
 /** Each attempt has the options if its member knows them. */
 export class TakeCallWithOptions extends TakeCall {
-  readonly #deps: MemberDeps
   readonly #newer: NewerOptions
 
-  constructor(deps: MemberDeps, take: TakeRequest, newer: NewerOptions) {
+  constructor(take: TakeRequest, newer: NewerOptions) {
     super(take)
-    this.#deps = deps
     this.#newer = newer
   }
 
-  override fields(): readonly unknown[] {
-    if (this.#deps.connections.revision < this.#newer.revision) return super.fields()
-    return encodeRequest(QUOTA_OPS.take, { take: this.take, ...this.#newer.options })
+  override fields(revision: number): readonly unknown[] {
+    if (revision < this.#newer.revision) return super.fields(revision)
+    return encodeAttempt(this, revision, QUOTA_OPS.take, { take: this.take, ...this.#newer.options })
   }
 }
 

@@ -1,20 +1,63 @@
-/** Explains why a member of version 0.2.0 or older rejects a request: it reports a newer field as a malformed body. */
+/** Handles members that are too old for a request, given the revisions that operations and their fields declare. */
 
-import { CONTROLS_REVISION } from '@leasehold/protocol/core'
+import {
+  type ArgsOf,
+  CONTROLS_REVISION,
+  type CommandOperation,
+  encodeRequest,
+  FIRST_RELEASES,
+  isAbsent,
+  type QueryOperation,
+  REVISION,
+  type Requirement,
+  type Sequence,
+} from '@leasehold/protocol/core'
 import { LeaseholdError } from '../errors.js'
+import type { Call } from './call.js'
 
 export interface RevisionDeps {
   readonly connections: { readonly revision: number }
 }
 
-/** Settles like `request`, but turns such a rejection into UPGRADE_PENDING. `feature` names what the request needs. */
-export async function needingUpgrade<T>(deps: RevisionDeps, feature: string, request: Promise<T>): Promise<T> {
-  try {
-    return await request
-  } catch (error) {
-    const malformed = error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
-    if (!malformed || deps.connections.revision >= CONTROLS_REVISION) throw error
-    const detail = `the member does not support ${feature}; upgrade every member to 0.3.0 or later`
-    throw new LeaseholdError('UPGRADE_PENDING', detail, { executed: error.executed, cause: error })
+type Requested = CommandOperation | QueryOperation
+
+/**
+ * Encodes an attempt for a member that speaks `revision`, and sets `call.unmet`. Each attempt may reach another member.
+ * Throws if the member is known to be too old.
+ */
+export function encodeAttempt<D extends Requested>(
+  call: Call,
+  revision: number,
+  operation: D,
+  args: ArgsOf<D>,
+  sequence?: Sequence,
+): unknown[] {
+  call.unmet = revision < REVISION ? unmetRequirement(operation, args, revision) : null
+  // A session also has the first revision if a proxy drops the header. For the next one, the member's reply decides.
+  if (call.unmet !== null && call.unmet.revision > CONTROLS_REVISION)
+    throw new Error(`the request needs revision ${call.unmet.revision}, and the session has revision ${revision}`)
+  return encodeRequest(operation, args, sequence)
+}
+
+/** The highest requirement of the request that is above `revision`. */
+function unmetRequirement({ needs, fields }: Requested, args: object, revision: number): Requirement | null {
+  let unmet = needs !== undefined && needs.revision > revision ? needs : null
+  for (const name in fields) {
+    const { optional, needsOf } = fields[name]!
+    const gate = typeof optional === 'object' ? optional : undefined
+    if (needsOf === undefined && gate?.needs === undefined) continue
+    const value = (args as Record<string, unknown>)[name] ?? undefined
+    if (isAbsent(gate ?? {}, value)) continue
+    const needed = needsOf?.(value) ?? gate?.needs
+    if (needed !== undefined && needed.revision > (unmet?.revision ?? revision)) unmet = needed
   }
+  return unmet
+}
+
+/** Turns the INVALID_ARGUMENT of a call whose member is too old into UPGRADE_PENDING. Returns other errors unchanged. */
+export function explainUnmet({ unmet }: Call, error: LeaseholdError): LeaseholdError {
+  if (unmet === null || error.code !== 'INVALID_ARGUMENT') return error
+  const release = FIRST_RELEASES[unmet.revision]
+  const detail = `the member does not support ${unmet.feature}; upgrade every member to ${release} or later`
+  return new LeaseholdError('UPGRADE_PENDING', detail, { executed: error.executed, cause: error })
 }

@@ -211,7 +211,7 @@ export class Outbox {
     const remainingMs = Math.ceil(call.deadlineMs - nowMs)
     const criticality = call.criticality!
     try {
-      const fields = call.fields()
+      const fields = call.fields(connections.revision)
       if (writer.count >= connections.limits.frameRequestsMax) connections.send(writer.take())
       if (!writer.add(call.op, call.attempt + 1, call.id, remainingMs, fields, criticality)) {
         connections.send(writer.take())

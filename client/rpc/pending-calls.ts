@@ -25,6 +25,7 @@ import type { StatsRecorder } from '../stats/recorder.js'
 import { BACKOFF_BASE_MS } from '../util/backoff.js'
 import { AdaptiveThrottle, effectiveCriticality } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
+import { explainUnmet } from './older-member.js'
 import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
 import { executionStatus, noReplyError } from './reply-errors.js'
@@ -488,7 +489,7 @@ export class PendingCalls implements CallTable {
   #fail(call: Call, error: LeaseholdError): void {
     this.#remove(call)
     this.#deps.stats.abandoned(call, error.code)
-    call.failed(error)
+    call.failed(explainUnmet(call, error))
   }
 
   #remove(call: Call): void {

@@ -8,7 +8,6 @@ import {
   type Criticality,
   ERRORS,
   type ErrorCode,
-  encodeRequest,
   errorOfWire,
   FAILURE,
   LEASE_OPS,
@@ -23,6 +22,7 @@ import type { Clocks } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { Call } from './call.js'
+import { encodeAttempt } from './older-member.js'
 import type { PendingCalls } from './pending-calls.js'
 import type { Session } from './session.js'
 
@@ -81,8 +81,8 @@ class UnaryCall<D extends Requested, T, E> extends Call {
     this.#reject = reject
   }
 
-  override fields(): readonly unknown[] {
-    return encodeRequest(this.#request.operation, this.#request.args, this.#token?.forAttempt())
+  override fields(revision: number): readonly unknown[] {
+    return encodeAttempt(this, revision, this.#request.operation, this.#request.args, this.#token?.forAttempt())
   }
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
     this.stopListening()

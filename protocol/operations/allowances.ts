@@ -1,4 +1,5 @@
 /** Operations on the allowances of per-key quotas. Takes and settles reach them through `take` and `keyChange`. */
+
 import { listOf, optional, type ReplyOf, reply, value } from '../codec/reply.js'
 import { ALLOWANCE_FORMAT, SUBSCRIPTION_FORMAT, USAGE_RECORD_FORMAT, USAGE_REVERSAL_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
@@ -7,6 +8,7 @@ import { ANCHOR_MAX, checkPeriod, PERIODS, type Period } from '../quota/allowanc
 import { KEY_USAGE } from '../quota/key-usage.js'
 import { readUsageItem, type UsageItem, type WindowUsage, writeUsageItem } from '../quota/usage.js'
 import { checkString } from '../validate/checks.js'
+import { SUBSCRIPTION_REVISION, USAGE_RECORD_REVISION } from '../wire/revision.js'
 import { CHANGED, LIMIT, NEXT, REPLAYED } from './common.js'
 import {
   choice,
@@ -22,7 +24,7 @@ import {
   withDefault,
 } from './fields.js'
 import { command, query } from './operation.js'
-import { ADJUSTED, ADJUSTMENT_ID, KEY, NAMED_PLAN } from './quotas.js'
+import { ADJUSTED, ADJUSTMENT_ID, KEY, NAMED_PLAN, NEEDS_ALLOWANCES } from './quotas.js'
 
 const PERIOD: Field<Period> = { ...choice(PERIODS, "An allowance's period"), check: checkPeriod }
 
@@ -167,6 +169,7 @@ export const ALLOWANCE_OPS = {
   /** Sets the day on which a key's months start, from the end of its current month. Null removes the anchor. */
   keyAnchorSet: command({
     number: 44,
+    needs: NEEDS_ALLOWANCES,
     format: ALLOWANCE_FORMAT,
     fields: {
       name: NAME,
@@ -183,6 +186,7 @@ export const ALLOWANCE_OPS = {
   /** Adds tokens to a key's allowances until their current windows end. A negative number takes granted tokens back. */
   keyGrant: query({
     number: 45,
+    needs: NEEDS_ALLOWANCES,
     fields: {
       quota: NAME,
       key: KEY,
@@ -200,10 +204,11 @@ export const ALLOWANCE_OPS = {
   }),
   /**
    * Ends a key's month now, and starts one under `plan`, anchored on today. Null is the quota's own limits. `request` is
-   * random unless the caller gave an idempotency key. It requires SUBSCRIPTION_REVISION.
+   * random unless the caller gave an idempotency key.
    */
   keySubscribe: query({
     number: 51,
+    needs: { revision: SUBSCRIPTION_REVISION, feature: 'subscribe()' },
     fields: { quota: NAME, key: KEY, plan: nullable(NAME), request: ADJUSTMENT_ID },
     reply: SUBSCRIBED,
     workClass: 'acquire',
@@ -218,6 +223,7 @@ export const ALLOWANCE_OPS = {
   quotaUsage: query(
     {
       number: 46,
+      needs: NEEDS_ALLOWANCES,
       fields: {
         name: NAME,
         window: withDefault(choice(['current', 'previous'], "Each key's current window, or the one before"), 'current'),
@@ -232,13 +238,18 @@ export const ALLOWANCE_OPS = {
           null,
         ),
         limit: LIMIT,
-        /** Replaces `window`. It requires USAGE_RECORD_REVISION. */
+        /** Replaces `window`. */
         endedSinceMs: tagged(natural('List every window that ended at this Unix time or later'), {
           tag: 1,
           format: ALLOWANCE_FORMAT,
+          needs: { revision: USAGE_RECORD_REVISION, feature: 'listUsage() with endedSince' },
         }),
-        /** List only this key. It requires USAGE_RECORD_REVISION. */
-        key: tagged(KEY, { tag: 2, format: ALLOWANCE_FORMAT }),
+        /** List only this key. */
+        key: tagged(KEY, {
+          tag: 2,
+          format: ALLOWANCE_FORMAT,
+          needs: { revision: USAGE_RECORD_REVISION, feature: 'listUsage() with key' },
+        }),
       },
       reply: reply({ usage: listOf(KEY_USAGE), next: NEXT }),
       ...LISTING,
@@ -248,9 +259,10 @@ export const ALLOWANCE_OPS = {
         throw invalidArgument('after cannot be combined with key, which has one page')
     },
   ),
-  /** Lists the keys that have an assigned plan or an anchor, in order. It requires USAGE_RECORD_REVISION. */
+  /** Lists the keys that have an assigned plan or an anchor, in order. */
   keyAssignments: query({
     number: 50,
+    needs: { revision: USAGE_RECORD_REVISION, feature: 'listAssignments()' },
     fields: { name: NAME, after: withDefault(nullable(KEY), null), limit: LIMIT },
     reply: ASSIGNMENTS_PAGE,
     ...LISTING,

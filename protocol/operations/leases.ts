@@ -1,4 +1,5 @@
 /** Operations on leases. A reply's `remainingMs` is measured at the attempt that it answers, never an earlier one. */
+
 import type { ClusterMs, WaiterId } from '../brands.js'
 import { checkRequestKey, checkSeq } from '../codec/layout.js'
 import { listOf, nested, omittedIf, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
@@ -6,6 +7,7 @@ import { ACKNOWLEDGE_FORMAT, FIRST_FORMAT, KEEP_LEASE_FORMAT, SLOTS_FORMAT, WAIT
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkString } from '../validate/checks.js'
+import { CONTROLS_REVISION } from '../wire/revision.js'
 import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
 import { flag, integer, NAME, natural, nullable, scalar, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
 import { command, query } from './operation.js'
@@ -118,10 +120,10 @@ export function leaseInfoOf({ slot, slots, holderCount, others, ...lease }: Leas
   return { ...lease, holders: [oldest, ...others], holderCount }
 }
 
-/** Selects one holder of a lease. Members up to 0.2.0 reject it. */
+/** Selects one holder of a lease. */
 const ONE_HOLDER = trailing(
   { ...TOKEN, schema: { ...TOKEN.schema, description: 'Only the holder with this fencing token' } },
-  { format: SLOTS_FORMAT },
+  { format: SLOTS_FORMAT, needs: { revision: CONTROLS_REVISION, feature: 'get or revoke by token' } },
 )
 
 /** What a holder does with its fencing token, which makes it idempotent. */
@@ -188,7 +190,7 @@ export const LEASE_OPS = {
             integer(1, LIMITS.slotsMax, 'The most holders that may share the lease with this grant, itself included'),
             1,
           ),
-          { format: SLOTS_FORMAT, absent: 1 },
+          { format: SLOTS_FORMAT, needs: { revision: CONTROLS_REVISION, feature: 'slots' }, absent: 1 },
         ),
         groups: GROUPS,
         waitForever: tagged(flag('Wait without a time limit, instead of for waitMs'), {

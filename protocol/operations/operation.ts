@@ -1,8 +1,10 @@
 /** What an operation's declaration consists of, and the types that follow from it. README.md has an overview. */
+
 import type { Verb } from '../access/access.js'
 import type { ClusterMs } from '../brands.js'
 import type { ReplyCodec } from '../codec/reply.js'
 import type { CLASS } from '../ops.js'
+import type { Requirement } from '../wire/revision.js'
 import type { Field } from './fields.js'
 
 export type Fields = Readonly<Record<string, Field>>
@@ -19,6 +21,8 @@ interface Requested extends Declaration {
   readonly workClass: Exclude<keyof typeof CLASS, 'retried'>
   /** The verb required on the request's name, and an alternative. Null if the operation touches no named object. */
   readonly permissions: readonly [Verb, Verb?] | null
+  /** What a session needs to send it. */
+  readonly needs?: Requirement
 }
 
 interface Logged extends Declaration {

@@ -1,4 +1,5 @@
 /** Operations on pools and their shards. */
+
 import { listOf, nested, optional, type ReplyOf, reply, value } from '../codec/reply.js'
 import { POOL_FORMAT, POOL_ROUTING_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
@@ -11,10 +12,12 @@ import {
   poolOfFields,
   routingFields,
 } from '../pool/spec.js'
+import { CONTROLS_REVISION } from '../wire/revision.js'
 import { CHANGED, IF_VERSION, NEXT, PAGE } from './common.js'
 import { composite, type Field, flag, integer, NAME, nullable, text, trailing, withDefault } from './fields.js'
 import { command, query } from './operation.js'
 
+const NEEDS_ROUTING = { revision: CONTROLS_REVISION, feature: 'metaBytesMax or sizedTenantsMax' } as const
 const POOL_SPEC: Field<PoolSpec> = {
   ...composite(checkPoolSpec, {
     write: poolFields,
@@ -25,6 +28,7 @@ const POOL_SPEC: Field<PoolSpec> = {
     },
   }),
   formatOf: (spec) => (routingFields(spec).length > 0 ? POOL_ROUTING_FORMAT : POOL_FORMAT),
+  needsOf: (spec) => (routingFields(spec).length > 0 ? NEEDS_ROUTING : undefined),
 }
 const CONDITION = trailing(IF_VERSION, { format: POOL_FORMAT, absent: null, presence: 'always' })
 const SIZE = integer(1, LIMITS.shardSizeMax, "The tenant's own shard size")
@@ -98,6 +102,7 @@ export const POOL_OPS = {
   workerCordon: command({
     ...CHANGE,
     number: 38,
+    needs: { revision: CONTROLS_REVISION, feature: 'cordons' },
     format: POOL_ROUTING_FORMAT,
     fields: { name: NAME, worker: NAME, cordoned: flag('Whether the worker gets no new requests') },
     growth: null,
@@ -106,6 +111,7 @@ export const POOL_OPS = {
   shardSizeSet: command({
     ...CHANGE,
     number: 39,
+    needs: { revision: CONTROLS_REVISION, feature: 'stored shard sizes' },
     format: POOL_ROUTING_FORMAT,
     fields: { name: NAME, tenant: TENANT, size: withDefault(nullable(SIZE), null) },
     growth: 'disk',

@@ -1,4 +1,5 @@
 /** Operations on quotas and their keys. */
+
 import { listOf, nested, oneOf, optional, type ReplyOf, reply, skippable, value } from '../codec/reply.js'
 import {
   ALLOWANCE_FORMAT,
@@ -17,13 +18,20 @@ import {
   checkQuotaKey,
   checkQuotaSpec,
   formatOfQuota,
+  hasAllowanceFields,
   type QuotaSpec,
   quotaFields,
   quotaOfFields,
   type WhenUnavailable,
 } from '../quota/spec.js'
-import { readTake, TAKE, TAKE_OPTIONS, takeCount, takeFields } from '../quota/take.js'
+import { readTake, TAKE, TAKE_OPTIONS, type TakeRequest, takeCount, takeFields } from '../quota/take.js'
 import { checkInteger, checkVisible } from '../validate/checks.js'
+import {
+  ALLOWANCES_REVISION,
+  CONTROLS_REVISION,
+  QUOTA_CONDITION_REVISION,
+  USAGE_RECORD_REVISION,
+} from '../wire/revision.js'
 import { CHANGED, DETAIL, EMPTY, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED, RETRY_AFTER_MS } from './common.js'
 import {
   choice,
@@ -42,6 +50,13 @@ import {
 } from './fields.js'
 import { command, query } from './operation.js'
 
+export const NEEDS_ALLOWANCES = { revision: ALLOWANCES_REVISION, feature: 'allowances' } as const
+const NEEDS_CONDITIONS = {
+  revision: QUOTA_CONDITION_REVISION,
+  feature: 'updateQuota(), or ifVersion for a quota',
+} as const
+const NEEDS_CHECK = { revision: CONTROLS_REVISION, feature: 'check()' } as const
+
 const QUOTA_SPEC: Field<QuotaSpec> = {
   ...composite(checkQuotaSpec, {
     write: quotaFields,
@@ -52,9 +67,13 @@ const QUOTA_SPEC: Field<QuotaSpec> = {
     },
   }),
   formatOf: formatOfQuota,
+  needsOf: (spec) => (hasAllowanceFields(spec) ? NEEDS_ALLOWANCES : undefined),
 }
-/** In a session, it requires QUOTA_CONDITION_REVISION. */
-const CONDITION = trailing(IF_VERSION, { format: CONDITION_FORMAT })
+const TAKE_REQUEST: Field<TakeRequest> = {
+  ...internal({ write: takeFields, read: readTake }),
+  needsOf: ({ mode }) => (mode === TAKE.check ? NEEDS_CHECK : undefined),
+}
+const CONDITION = trailing(IF_VERSION, { format: CONDITION_FORMAT, needs: NEEDS_CONDITIONS })
 export const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
 const DURATION_MS = integer(0, LIMITS.suspensionMsMax, 'How long to reject takes; 0 ends the pause or the block')
 
@@ -228,10 +247,10 @@ export const QUOTA_OPS = {
       name: NAME,
       ifVersion: CONDITION,
       groups: GROUPS,
-      /** It requires USAGE_RECORD_REVISION. */
       keepUsage: tagged(flag('Keep the usage, assigned plans and anchors of its keys'), {
         tag: 1,
         format: USAGE_RECORD_FORMAT,
+        needs: { revision: USAGE_RECORD_REVISION, feature: 'deleteQuota() with keepUsage' },
         absent: false,
       }),
     },
@@ -250,6 +269,7 @@ export const QUOTA_OPS = {
   quotaPause: command({
     ...CONTROL,
     number: 35,
+    needs: { revision: CONTROLS_REVISION, feature: 'pauses' },
     fields: { name: NAME, durationMs: DURATION_MS },
     // A flood of takes must not delay the pause that would stop them.
     workClass: 'release',
@@ -259,6 +279,7 @@ export const QUOTA_OPS = {
   keyBlock: command({
     ...CONTROL,
     number: 36,
+    needs: { revision: CONTROLS_REVISION, feature: 'blocks' },
     fields: { name: NAME, key: KEY, durationMs: DURATION_MS },
     growth: 'disk',
   }),
@@ -272,7 +293,7 @@ export const QUOTA_OPS = {
     {
       ...USE,
       number: 22,
-      fields: { take: internal({ write: takeFields, read: readTake }), ...TAKE_OPTIONS },
+      fields: { take: TAKE_REQUEST, ...TAKE_OPTIONS },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],
     },
@@ -354,10 +375,11 @@ export const QUOTA_OPS = {
           tag: 3,
           format: USAGE_RECORD_FORMAT,
         }),
-        /** For a reset. It requires USAGE_RECORD_REVISION. */
+        /** For a reset. */
         only: tagged(choice(['rates', ...PERIODS], 'Reset only the rates, or the usage of one period'), {
           tag: 4,
           format: USAGE_RECORD_FORMAT,
+          needs: { revision: USAGE_RECORD_REVISION, feature: 'resetKey() with only' },
         }),
       },
       reply: ADJUSTED,
@@ -397,3 +419,6 @@ export const QUOTA_OPS = {
     servedBy: 'member',
   }),
 }
+
+/** The read before a conditional `quotaSet`. It fails like that write, even if there is nothing to change. */
+export const QUOTA_GET_FOR_UPDATE = { ...QUOTA_OPS.quotaGet, needs: NEEDS_CONDITIONS }

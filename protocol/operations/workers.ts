@@ -2,11 +2,13 @@
  * Operations of a pool's workers. Membership is a lease: a join fails with LEASE_HELD if another process holds the ID,
  * and a check-in with LEASE_LOST if the worker's grant has ended.
  */
+
 import { POOL_EXIT_FORMAT, POOL_FORMAT, POOL_REPLACEMENT_FORMAT, POOL_ROUTING_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkWorkerMeta } from '../validate/checks.js'
 import { checkZone } from '../validate/names.js'
+import { CONTROLS_REVISION } from '../wire/revision.js'
 import { EMPTY } from './common.js'
 import { type Field, flag, integer, NAME, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
 import { GRANTED } from './leases.js'
@@ -33,9 +35,14 @@ export const WORKER_OPS = {
       /** The caller's own earlier fencing token. If that grant still holds the ID, it ends and this one takes over. */
       supersedes: trailing(WORKER_TOKEN, { ...REPLACEMENT, absent: null }),
       /** A join without it clears the previous one. */
-      meta: trailing(META, { format: POOL_ROUTING_FORMAT, absent: null }),
+      meta: trailing(META, {
+        format: POOL_ROUTING_FORMAT,
+        needs: { revision: CONTROLS_REVISION, feature: 'meta' },
+        absent: null,
+      }),
       takeover: trailing(flag('Take the ID at once, even if another process has it'), {
         format: POOL_ROUTING_FORMAT,
+        needs: { revision: CONTROLS_REVISION, feature: 'takeover' },
         absent: false,
         presence: 'joined',
       }),
@@ -78,6 +85,7 @@ export const WORKER_OPS = {
         }),
         keepPlace: trailing(flag('Only mark it down, so that it keeps its tenants if it joins within forgetMs'), {
           format: POOL_ROUTING_FORMAT,
+          needs: { revision: CONTROLS_REVISION, feature: 'keepPlace' },
           absent: false,
         }),
         crashed: tagged(flag('With disposed: its work is known to have failed, so this is no scale-down'), {

@@ -30,7 +30,7 @@ import { checkQuotaKey } from './spec.js'
  * - `all`: every item or none.
  * - `upTo`: as much of one item's cost as is available.
  * - `peek`: takes nothing, and reads the bucket. Fails with NO_QUORUM if it cannot be read.
- * - `check`: takes nothing, and replies as `all` would, so it also fails open. Requires CONTROLS_REVISION.
+ * - `check`: takes nothing, and replies as `all` would, so it also fails open.
  */
 export const TAKE = { all: 0, upTo: 1, peek: 2, check: 3 } as const
 export type TakeMode = (typeof TAKE)[keyof typeof TAKE]

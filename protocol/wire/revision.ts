@@ -50,6 +50,16 @@ export const BATCH_COUNTS_REVISION = 5
 /** The newest revision that this release speaks. */
 export const REVISION = SUBSCRIPTION_REVISION
 
+/** The first release that speaks each negotiated revision. */
+export const FIRST_RELEASES = { 2: '0.3.0', 3: '0.4.0', 4: '0.5.0', 5: '0.6.0' } as const
+
+/** The revision that an operation or a field needs in a session. */
+export interface Requirement {
+  readonly revision: keyof typeof FIRST_RELEASES
+  /** What an error names as unsupported. */
+  readonly feature: string
+}
+
 /** The revision of a session, given the header that the client sent. */
 export function negotiateRevision(offered: unknown): number {
   return typeof offered === 'string' && /^[1-9]\d{0,8}$/.test(offered)

@@ -1,8 +1,10 @@
-/** What the client sends to members that predate allowances, or the records of usage. */
+/** What the client sends to members that predate a feature. */
 import {
   ALLOWANCES_REVISION,
+  CONTROLS_REVISION,
   checkQuotaSpec,
   decodeRequest,
+  FIRST_REVISION,
   OK,
   OP,
   OPERATIONS,
@@ -11,7 +13,7 @@ import {
 } from '@leasehold/protocol'
 import t from '#tap'
 import { failure } from '../support/assertions.js'
-import { FakeWorld } from '../support/fake.js'
+import { error, FakeWorld } from '../support/fake.js'
 
 t.test('an older member gets no field or operation that it does not know', async (t) => {
   const world = new FakeWorld()
@@ -48,6 +50,33 @@ function withRevision(revision: number) {
   world.answer = (request) => (request.op === OP.take ? [OK, ...TAKEN.encode(taken)] : world.obliging(request))
   return { world, client: world.client(), until: <T>(promise: Promise<T>) => world.time.until(promise, 60_000) }
 }
+
+t.test(
+  'without a negotiated revision, which a proxy can cause, the member decides about features of 0.3.0',
+  async (t) => {
+    for (const revision of [FIRST_REVISION, CONTROLS_REVISION]) {
+      const { world, client, until } = withRevision(revision)
+      world.answer = (request) => (request.op === OP.time ? world.obliging(request) : error('INVALID_ARGUMENT'))
+      const requests: [string | null, () => Promise<unknown>][] = [
+        ['slots', () => client.acquire('n', { slots: 2 })],
+        ['check()', () => client.check('q', 'k')],
+        ['metaBytesMax or sizedTenantsMax', () => client.setPool('p', { shardSize: 2, metaBytesMax: 9 })],
+        [null, () => client.acquire('n', { slots: 1 })],
+        [null, () => client.admit('q', 'k')],
+        [null, () => client.setPool('p', { shardSize: 2 })],
+      ]
+      for (const [feature, request] of requests) {
+        const sent = world.received.length
+        const expected = `the member does not support ${feature}; upgrade every member to 0.3.0 or later`
+        const { code, executed, message } = await until(failure(request()))
+        if (feature !== null && revision === FIRST_REVISION) t.same([code, message], ['UPGRADE_PENDING', expected])
+        else t.equal(code, 'INVALID_ARGUMENT', String(request))
+        t.same([executed, world.received.length > sent], ['no', true], String(request))
+      }
+      await until(client.close())
+    }
+  },
+)
 
 t.test('a member of 0.4.0 gets no request that would do more than was asked', async (t) => {
   const { world, client, until } = withRevision(ALLOWANCES_REVISION)
