@@ -33,7 +33,7 @@ export const poolSettingChanges = (before: PoolSpec | null, after: PoolSpec): Se
 export const settingChangeText = ({ setting, from, to }: SettingChange): string =>
   `${setting}: ${from ?? '(none)'} -> ${to ?? '(none)'}`
 
-type Value = readonly [setting: string, value: Scalar, period?: string | number]
+type Value = readonly [setting: string, value: Scalar | undefined, period?: string | number]
 
 function limitValues(limit: QuotaPlan, prefix = ''): Value[] {
   const rates = limit.bandwidths.length === 0 ? [] : ratesOf(limit)

@@ -7,7 +7,7 @@ import {
   checkQuotaKey,
   checkQuotaSpec,
   DEFAULT_TIME_ZONE,
-  hasAllowanceFields,
+  formatOfQuota,
   LIMITS,
   PERIODS,
   QUOTA_DEFAULTS,
@@ -120,10 +120,11 @@ export const QUOTAS: Kind<QuotaSpec> = {
   read,
   specOf,
   bodyOf: specToSend,
-  formatOf: (spec) =>
-    hasAllowanceFields(spec)
-      ? [ALLOWANCE_FORMAT, 'an allowance or a time zone (0.4.0 or later)']
-      : [CONDITION_FORMAT, 'a conditional change'],
+  formatOf(spec) {
+    const format = formatOfQuota(spec)
+    if (format <= CONDITION_FORMAT) return [CONDITION_FORMAT, 'a conditional change']
+    return [format, format === ALLOWANCE_FORMAT ? 'an allowance or a time zone (0.4.0 or later)' : 'a setting']
+  },
   fieldsOf,
   defaults: fieldsOf({ ...QUOTA_DEFAULTS, bandwidths: [] }),
 }

@@ -46,6 +46,10 @@ function flagOf({ schema, default: value, flag: { name, ...shown } }: QuotaSetti
 /** Converts a setting's value to that of its flag, and back. */
 export const negateIfNeeded = <T>(setting: QuotaSetting, value: T) => (setting.default === true ? !value : value)
 
+/** The value that stands for not setting it: the default, or for a tagged setting, the value that removes it. */
+export const unsetValueOf = ({ optional, default: value }: QuotaSetting): unknown =>
+  typeof optional === 'object' ? optional.absent : value
+
 /** The settings of a spec, by the names of their flags. */
 export const flagValuesOf = (spec: QuotaSpec) =>
   QUOTA_SETTING_NAMES.map(
@@ -55,8 +59,8 @@ export const flagValuesOf = (spec: QuotaSpec) =>
 /** Omits an optional setting whose flag is not given, because older members reject the field. */
 function settingsOf(flags: Readonly<Record<string, Setting>>): QuotaSettings {
   const entries = Object.entries<QuotaSetting>(QUOTA_SETTINGS).flatMap(([name, setting]) => {
-    const value = negateIfNeeded(setting, flags[setting.flag.name]) ?? setting.default
-    return setting.optional && (value === undefined || value === false) ? [] : [[name, value]]
+    const value = negateIfNeeded(setting, flags[setting.flag.name]) ?? unsetValueOf(setting)
+    return setting.optional && value === unsetValueOf(setting) ? [] : [[name, value]]
   })
   return Object.fromEntries(entries)
 }

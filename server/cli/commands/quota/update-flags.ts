@@ -23,7 +23,7 @@ import {
 } from '../../framework/value-parsers.js'
 import type { FlagValue } from '../update/dropped.js'
 import { withoutDefaults } from '../update/update.js'
-import { negateIfNeeded, specFlags } from './spec.js'
+import { negateIfNeeded, specFlags, unsetValueOf } from './spec.js'
 
 const SETTINGS = new Map(Object.entries<QuotaSetting>(QUOTA_SETTINGS))
 
@@ -121,7 +121,7 @@ function namedSettings(settings: Readonly<Record<string, Setting>>, given: Reado
   const entries = [...SETTINGS].flatMap(([field, setting]) => {
     const { name } = setting.flag
     const resets = settings[opposite(name)] === true
-    if (!given.has(name)) return resets ? [[field, setting.default]] : []
+    if (!given.has(name)) return resets ? [[field, unsetValueOf(setting)]] : []
     if (resets) throw new UsageError([`--${name} and --${opposite(name)} cannot be combined`])
     return [[field, negateIfNeeded(setting, settings[name])]]
   })
