@@ -15,5 +15,6 @@ export { checkDrift, DIVERGENCE_MS, type Mark, validityMs } from './time/validit
 export { coalescingLookup } from './transport/dns-lookup.js'
 export { webSocketDialer } from './transport/socket.js'
 export { TlsContext } from './transport/tls-context.js'
+export { describeResponse, explainMisconfiguration } from './transport/upgrade-errors.js'
 export { onAbort } from './util/abort.js'
 export { BACKOFF_BASE_MS, BACKOFF_MAX_MS, backoffMs, jitter } from './util/backoff.js'

@@ -2,13 +2,22 @@
 import { ERRORS, type ErrorCode } from './errors.js'
 import { describe } from './validate/text.js'
 
+/** What a client may branch on besides the code, so that it need not read the message. Sent in a problem document. */
+export interface ProblemFacts {
+  readonly unreadyCause?: string
+  readonly missing?: 'credential' | 'permission' | 'webSocketUpgrade'
+  readonly header?: 'Idempotency-Key' | 'Leasehold-Sequence'
+}
+
 /** Input violates the protocol. The message names the field and what was expected. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
   readonly code: ErrorCode
-  constructor(code: ErrorCode, detail: string) {
+  declare readonly facts?: ProblemFacts
+  constructor(code: ErrorCode, detail: string, facts?: ProblemFacts) {
     super(detail)
     this.code = code
+    if (facts !== undefined) this.facts = facts
   }
   get status(): number {
     return ERRORS[this.code].status

@@ -207,14 +207,20 @@ function readErrorResponse(response: IncomingMessage, done: (response: UpgradeRe
   })
   response.on('error', () => {})
   response.once('close', () => {
-    const { code, detail } = parseProblem(text)
+    const { code, detail, missing } = parseProblem(text)
     const known = typeof code === 'string' && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null
     const { statusCode: status = 0, headers } = response
-    done({ status, location: headers.location, code: known, detail: typeof detail === 'string' ? detail : text.trim() })
+    done({
+      status,
+      location: headers.location,
+      code: known,
+      missing,
+      detail: typeof detail === 'string' ? detail : text.trim(),
+    })
   })
 }
 
-function parseProblem(text: string): { readonly code?: unknown; readonly detail?: unknown } {
+function parseProblem(text: string): Readonly<Record<string, unknown>> {
   try {
     return JSON.parse(text) ?? {}
   } catch {

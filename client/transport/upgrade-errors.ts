@@ -1,6 +1,7 @@
 /** Explains the HTTP responses to a WebSocket upgrade that point to a mistake in the endpoint or in a proxy. */
 
 import type { ErrorCode } from '@leasehold/protocol/core'
+import { missingInOlderMember } from './older-members.js'
 
 export const SESSION_PATH = '/v1/session'
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308])
@@ -16,7 +17,11 @@ export interface UpgradeResponse {
   readonly code: ErrorCode | null
   /** The problem's detail, or else the body. */
   readonly detail: string
+  /** The problem's field of this name. */
+  readonly missing?: unknown
 }
+
+const missingOf = ({ missing, detail }: UpgradeResponse): unknown => missing ?? missingInOlderMember(detail)
 
 /** Names the endpoint, the response and what to do. Returns null for any other response, such as a 502 in an outage. */
 export function explainMisconfiguration(sessionUrl: URL, response: UpgradeResponse): string | null {
@@ -29,15 +34,17 @@ export function explainMisconfiguration(sessionUrl: URL, response: UpgradeRespon
  * Describes any response, without a page of HTML. A session's credential follows the upgrade, so a member that asks for
  * one here has not recognized the request as a session. With authentication enabled, that replaces its 400 and 404.
  */
-export function describeResponse(sessionUrl: URL, { status, code, detail }: UpgradeResponse): string {
+export function describeResponse(sessionUrl: URL, response: UpgradeResponse): string {
+  const { status, code, detail } = response
   const answer = `the server answered ${status}${detail === '' || detail.startsWith('<') ? '' : `: ${detail}`}`
-  if (code !== 'UNAUTHENTICATED' || !detail.startsWith('access is on')) return answer
+  if (code !== 'UNAUTHENTICATED' || missingOf(response) !== 'credential') return answer
   const prefix = endpointOf(sessionUrl.pathname)
   const advice = prefix === '' ? FORWARD_UPGRADE : `${FORWARD_UPGRADE}. If it does: ${removePrefix(prefix)}`
   return `the member did not get a WebSocket upgrade for ${SESSION_PATH}, and so answered ${status}: ${advice}`
 }
 
-function adviceFor(sessionUrl: URL, { status, location, code, detail }: UpgradeResponse): string | null {
+function adviceFor(sessionUrl: URL, response: UpgradeResponse): string | null {
+  const { status, location, code, detail } = response
   const path = sessionUrl.pathname
   if (REDIRECTS.has(status)) return adviceForRedirect(sessionUrl, location)
   if ((status === 401 || status === 403) && code === null) {
@@ -45,7 +52,7 @@ function adviceFor(sessionUrl: URL, { status, location, code, detail }: UpgradeR
       status === 401 ? ' without its own authentication; the client sends its credential after the upgrade' : ''
     return `${quoted(detail)}, from a proxy and not a member: make the proxy allow WebSockets to ${path}${note}`
   }
-  if (status === 400 && detail.includes('requires a WebSocket upgrade')) return `: ${FORWARD_UPGRADE}`
+  if (status === 400 && missingOf(response) === 'webSocketUpgrade') return `: ${FORWARD_UPGRADE}`
   if (status !== 404) return null
   const prefix = endpointOf(path)
   if (prefix === '') return `: check the address, and add the path prefix if a proxy serves the cluster below one`

@@ -1,6 +1,7 @@
 /** Calls the public HTTP API of the member that served the page. */
 import type { Body } from '@leasehold/server/bodies'
 import { getCredential } from './credential.js'
+import { isUnknownParameter } from './older-members.js'
 import { observeServerDate } from './server-clock.js'
 
 /** A frozen member still accepts connections, so every request needs a timeout. */
@@ -13,12 +14,14 @@ export class ApiError extends Error {
   readonly status: number
   /** False if the request certainly had no effect. */
   readonly mayHaveExecuted: boolean
+  readonly unreadyCause: string | undefined
 
-  constructor(code: string, status: number, detail: string, mayHaveExecuted: boolean) {
+  constructor(code: string, status: number, detail: string, mayHaveExecuted: boolean, unreadyCause?: string) {
     super(detail)
     this.code = code
     this.status = status
     this.mayHaveExecuted = mayHaveExecuted
+    this.unreadyCause = unreadyCause
   }
 
   /** Whether the same request may succeed later. */
@@ -91,9 +94,11 @@ export async function request<T>(method: string, resource: string, options: Requ
   }
   if (result?.code === 'ROUTE_NOT_FOUND' && NEW_ROUTE.test(resource)) throw olderMemberError(status)
   if (result?.code === 'ROUTE_NOT_FOUND') throw new ApiError(result.code, status, explainNoRoute(resource), false)
-  if (status === 400 && String(result?.detail).startsWith('unknown query parameter')) throw olderMemberError(status)
-  if (typeof result?.code === 'string')
-    throw new ApiError(result.code, status, String(result.detail), status >= 500 && result.executed !== false)
+  if (status === 400 && isUnknownParameter(String(result?.detail))) throw olderMemberError(status)
+  if (typeof result?.code === 'string') {
+    const mayHaveExecuted = status >= 500 && result.executed !== false
+    throw new ApiError(result.code, status, String(result.detail), mayHaveExecuted, result.unreadyCause)
+  }
   const detail = status < 400 ? 'the member does not respond' : `a proxy returned HTTP ${status}`
   throw new ApiError('UNREACHABLE', status, detail, true)
 }

@@ -1,4 +1,5 @@
 /** Explains why pages cannot be updated, from the member's readiness or from a request that failed. */
+import { type Unready, withUnreadyCause } from '../api/older-members.js'
 import type { ApiError } from '../api/request.js'
 import type { Anchor } from './runbook-anchors.js'
 
@@ -12,39 +13,41 @@ export interface Outage {
   readonly blocksReads: boolean
 }
 
-/**
- * Explains the `detail` of a 503 from `/readyz` or from a read. Undefined if reads may still work: a member whose disk is
- * nearly full is not ready, but its data is current.
- */
-export function explainUnready(detail: string): Outage | undefined {
-  const outage = (summary: string, runbook: Anchor, cause = detail): Outage => ({
-    summary,
-    detail: cause,
-    runbook,
-    blocksReads: true,
-  })
-  if (detail.includes('etcd is unavailable'))
-    return outage('This member cannot use etcd', 'etcd-down', detail.replace(/^etcd is unavailable[^:]*: /, ''))
-  // Only a member on etcd, which needs no quorum of members, continues with a colon.
-  if (detail.startsWith('no leader is known:')) return outage('This member has no leader', 'no-leader')
-  if (/^no leader is known|confirm with a quorum/.test(detail))
-    return outage('This member has no quorum', 'no-leader', 'it cannot reach a majority, or an election is running')
-  if (/^(?:starting|forming|joining)|is starting|waiting to be applied|disk has not finished|was removed/.test(detail))
-    return outage('This member is not ready', 'member-not-ready')
-  return undefined
+const NOT_READY = ['This member is not ready', 'member-not-ready'] as const
+
+/** The causes that fail every read. A member whose disk is nearly full is not ready, but its data is current. */
+const BY_CAUSE: Readonly<Record<string, readonly [summary: string, runbook: Anchor, detail?: string]>> = {
+  etcdUnavailable: ['This member cannot use etcd', 'etcd-down'],
+  noLeader: ['This member has no leader', 'no-leader'],
+  noQuorum: ['This member has no quorum', 'no-leader', 'it cannot reach a majority, or an election is running'],
+  starting: NOT_READY,
+  lagging: NOT_READY,
+  diskHung: NOT_READY,
+  removed: NOT_READY,
+}
+
+/** Explains a 503 from `/readyz` or from a read. Undefined if reads may still work. */
+export function explainUnready(problem: Unready): Outage | undefined {
+  const { unreadyCause = '', etcdProblem } = withUnreadyCause(problem)
+  const row = BY_CAUSE[unreadyCause]
+  if (row === undefined) return undefined
+  const [summary, runbook, detail = etcdProblem ?? problem.detail] = row
+  return { summary, detail, runbook, blocksReads: true }
 }
 
 const BY_CODE: Readonly<Record<string, readonly [summary: string, runbook: Anchor]>> = {
   AUDIT_CORRUPT: ["This member's history is damaged", 'history-damaged'],
-  NO_QUORUM: ['This member is not ready', 'member-not-ready'],
+  NO_QUORUM: NOT_READY,
   OLDER_MEMBER: ['An upgrade is incomplete', 'upgrade-incomplete'],
   OVERLOADED: ['This member is overloaded', 'overloaded'],
-  SHUTTING_DOWN: ['This member is not ready', 'member-not-ready'],
+  SHUTTING_DOWN: NOT_READY,
   UNREACHABLE: ['The console cannot reach this member', 'member-down'],
 }
 
-export function explainFailure({ code, message }: Pick<ApiError, 'code' | 'message'>): Outage {
+type Failure = Pick<ApiError, 'code' | 'message'> & Pick<Unready, 'unreadyCause'>
+
+export function explainFailure({ code, message, unreadyCause }: Failure): Outage {
   const [summary, runbook] = BY_CODE[code] ?? ['A request failed', 'requests-failing']
-  const unready = code === 'NO_QUORUM' ? explainUnready(message) : undefined
+  const unready = code === 'NO_QUORUM' ? explainUnready({ detail: message, unreadyCause }) : undefined
   return unready ?? { summary, detail: message, runbook, blocksReads: false }
 }

@@ -17,8 +17,8 @@ export const OutageContext = createContext<Outage | undefined>(undefined)
 async function readUnready(): Promise<Outage | undefined> {
   try {
     const response = await fetch('../readyz', { redirect: 'error', signal: AbortSignal.timeout(TIMEOUT_MS) })
-    const { code, detail } = await response.json()
-    return code === 'NO_QUORUM' ? explainUnready(detail) : undefined
+    const problem = await response.json()
+    return problem.code === 'NO_QUORUM' ? explainUnready(problem) : undefined
   } catch {
     return undefined
   }

@@ -182,6 +182,8 @@ class SequenceTest(Case):
         for refusal in (
             problem(409, "UPGRADE_PENDING", detail="Leasehold-Sequence: needs format 6"),
             problem(400, "INVALID_ARGUMENT", detail="Idempotency-Key must be 1 to 255 bytes of visible ASCII"),
+            problem(409, "UPGRADE_PENDING", detail="reworded", header="Leasehold-Sequence"),
+            problem(400, "INVALID_ARGUMENT", detail="reworded", header="Idempotency-Key"),
         ):
             stub = Stub(self, lambda one, no=refusal: no if b"-Sequence" in one else response(200, GRANT, FORMAT_6))
             client = self.connect(stub.url)

@@ -135,6 +135,7 @@ export class ReadBarriers {
   }
 
   #reject(round: Round): void {
-    round.reject(new ProtocolError('NO_QUORUM', 'could not confirm with a quorum that this member is up to date'))
+    const detail = 'could not confirm with a quorum that this member is up to date'
+    round.reject(new ProtocolError('NO_QUORUM', detail, { unreadyCause: 'noQuorum' }))
   }
 }

@@ -29,7 +29,7 @@ export interface EngineOptions extends LifecycleSettings {
   readonly random: Random
   readonly telemetry: Telemetry
   /** Reports to clients why this member is not serving yet. */
-  readonly responder: { setStatus(status: string): void; open(): Promise<void> }
+  readonly responder: { setStatus(status: string, cause?: 'etcdUnavailable'): void; open(): Promise<void> }
   /** Ends the process. */
   readonly fatal: (error: Error) => void
 }

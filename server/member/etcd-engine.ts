@@ -52,17 +52,18 @@ export class EtcdEngine implements Engine {
     this.#options = { ...options, ...settings, session, address: peering.advertised, onWaiting }
     this.#peerListener = peerListener
     this.#responder = responder
-    this.#stopStatus = clock.every(STATUS_INTERVAL_MS, () => responder.setStatus(this.#startupStatus))
+    this.#stopStatus = clock.every(STATUS_INTERVAL_MS, () => responder.setStatus(...this.#startupStatus))
     // Until the member serves, nothing else keeps the process alive while etcd is unreachable.
     peerListener.keepAlive(true)
   }
 
   /** Over TLS, most callers get only the part before the colon. */
-  get #startupStatus(): string {
+  get #startupStatus(): [status: string, cause?: 'etcdUnavailable'] {
     const problem = this.#log?.status.etcd?.problem ?? this.#options.session.problem
-    if (problem !== null) return `starting, but ${ETCD_UNUSABLE} (see this member's log): ${problem}`
-    if (this.#waitingFor === CATCHING_UP) return `starting: ${CATCHING_UP}`
-    return `starting, and waiting for a cluster in etcd (see this member's log): ${this.#waitingFor}`
+    if (problem !== null)
+      return [`starting, but ${ETCD_UNUSABLE} (see this member's log): ${problem}`, 'etcdUnavailable']
+    if (this.#waitingFor === CATCHING_UP) return [`starting: ${CATCHING_UP}`]
+    return [`starting, and waiting for a cluster in etcd (see this member's log): ${this.#waitingFor}`]
   }
 
   bootstrapOrJoin(): Promise<void> {

@@ -183,7 +183,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     peerListener,
     peering,
     authenticated: identifiesMembers(config.peerTls),
-    responder: { setStatus: (status) => responder.setStatus(status), open: openResponder },
+    responder: { setStatus: (status, cause) => responder.setStatus(status, cause), open: openResponder },
   })
   onClose(async () => engine.release?.())
   const empty = await isEmpty(disk)

@@ -33,6 +33,7 @@ export class StartupResponder {
   /** The servers that no longer listen, but may still have connections. */
   readonly #draining = new Set<Server | HttpsServer>()
   #status = 'starting'
+  #unreadyCause = 'starting'
 
   /** With a null `tlsPort`, it serves plain HTTP. */
   constructor({ host, port }: Address, tlsPort: TlsClientPort | null = null) {
@@ -79,7 +80,8 @@ export class StartupResponder {
   }
 
   /** Sets the reason that later responses give. */
-  setStatus(status: string): void {
+  setStatus(status: string, unreadyCause: 'starting' | 'etcdUnavailable' = 'starting'): void {
+    this.#unreadyCause = unreadyCause
     this.#status = status
   }
 
@@ -126,7 +128,7 @@ export class StartupResponder {
       return
     }
     // Keys cannot be checked yet, so the error is always retryable.
-    const rejection = problem('NO_QUORUM', status, {}, RETRY_AFTER_MS)
+    const rejection = problem('NO_QUORUM', status, { unreadyCause: this.#unreadyCause }, RETRY_AFTER_MS)
     if (path === '/v1/watch' && acceptsOnlyEventStream(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
       const text = problemAsEventStream(rejection, typeof resumed === 'string' ? resumed : null)

@@ -287,9 +287,10 @@ export class ReplicaLifecycle implements Replica {
     if (this.#log.membership.kind === 'voters') return barrier
     // The log's message may name etcd's address, and authentication also waits for a barrier.
     return barrier.catch((error: unknown) => {
-      throw error instanceof ProtocolError
-        ? new ProtocolError(error.code, etcdRejection(this.#log.status.etcd!))
-        : error
+      if (!(error instanceof ProtocolError)) throw error
+      const etcd = this.#log.status.etcd!
+      const facts = etcd.problem === null ? {} : { unreadyCause: 'etcdUnavailable' }
+      throw new ProtocolError(error.code, etcdRejection(etcd), facts)
     })
   }
   get drift(): number {

@@ -29,7 +29,8 @@ t.test('every problem that a member reports has an entry', async (t) => {
 t.test('a member that is not ready is an outage only if it cannot read', async (t) => {
   const explain = (unreadyCause: string, etcd?: { problem: string | null }): string | undefined => {
     const context = { intake: {}, replica: { unreadyCause, status: { etcd } } }
-    const outage = explainUnready(checkReadiness(context as Parameters<typeof checkReadiness>[0])!.detail)
+    const { facts } = checkReadiness(context as Parameters<typeof checkReadiness>[0])!
+    const outage = explainUnready({ detail: 'reworded', ...facts })
     return outage && `${outage.summary}: ${outage.runbook}`
   }
   t.equal(explain('noLeader'), 'This member has no quorum: no-leader')

@@ -1,6 +1,6 @@
 /** Describes the cluster's health in plain sentences. Screen readers announce each change, so figures are rare. */
 
-import { explainUnready } from '../../app/outage.js'
+import { withUnreadyCause } from '../../api/older-members.js'
 import { type Anchor, anchorOfProblem } from '../../app/runbook-anchors.js'
 import { formatNumber } from '../../ui/format.js'
 import { type Activity, type Cluster, LAG_MAX, type Member, stateOf } from './cluster.js'
@@ -161,12 +161,16 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
       yield { tone: 'warn', summary: 'The cluster is shedding load.', advice, runbook: 'overloaded' }
     }
   }
-  for (const { severity, code, detail } of problems) {
+  for (const problem of problems) {
+    const { severity, code, detail } = problem
+    const cause = code === 'NOT_READY' ? withUnreadyCause(problem).unreadyCause : undefined
     // `availability` has already reported these causes.
-    if (cluster.leader === null && code === 'NOT_READY' && detail.includes(cluster.etcd?.problem ?? 'no leader'))
-      continue
+    const isReported = cluster.etcd?.problem
+      ? code === 'NOT_READY' && detail.includes(cluster.etcd.problem)
+      : cause === 'noLeader' || cause === 'noQuorum'
+    if (cluster.leader === null && isReported) continue
     const [summary = '', ...rest] = sentence(detail).split(/(?<=[.:]) /)
-    const runbook = (code === 'NOT_READY' && explainUnready(detail)?.runbook) || anchorOfProblem(code)
+    const runbook = cause === 'etcdUnavailable' ? 'etcd-down' : anchorOfProblem(code)
     yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' '), runbook }
   }
 }

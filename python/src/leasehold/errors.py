@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -12,6 +13,8 @@ Executed = Literal["no", "unknown"]
 
 class LeaseholdError(Exception):
     """A failed call. `executed` is "unknown" if the request may have taken effect. `retry_after` is in seconds."""
+
+    _facts: Mapping[str, Any] = {}  # The fields of the problem document that this library branches on.
 
     def __init__(
         self, code: str, detail: str, retryable: bool = False, executed: Executed = "no", retry_after: float = 0.0

@@ -13,6 +13,7 @@ from ._config.checks import check_name, log, path_of
 from ._config.plain import plain
 from ._quotas.takes import Key, check_key
 from ._transport.call import Call
+from ._transport.older_members import lacks_allowances
 from ._transport.transport import Transport
 from .errors import InvalidArgumentError, LeaseholdError
 from .limits import Period
@@ -58,7 +59,6 @@ _PERIODS = {
     **{one: one for one in get_args(Period)},
     **{"m": "minute", "min": "minute", "h": "hour", "d": "day", "w": "week", "mo": "month"},
 }
-_TOO_OLD = re.compile(r'unknown field: .*"(allowances|timeZone)"')  # From a member before 0.4.0.
 
 
 async def set_quota(transport: Transport, name: str, settings: QuotaSettings) -> int:
@@ -77,7 +77,7 @@ async def set_quota(transport: Transport, name: str, settings: QuotaSettings) ->
     try:
         return await _put(transport, path, body)
     except InvalidArgumentError as error:
-        if not _TOO_OLD.search(str(error)):
+        if not lacks_allowances(error):
             raise
     if body.pop("timeZone") != "UTC" or any([limit.pop("allowances") for limit in limits]):
         raise too_old(f"set the allowances or the time zone of {name}")

@@ -13,7 +13,7 @@ import { isToken, ProtocolError } from '@leasehold/protocol'
 import type { TlsPeer } from '../../net/tls/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
-import { AuthContext, NO_CREDENTIAL } from '../intake/index.js'
+import { AuthContext, noCredentialError } from '../intake/index.js'
 import { AuthFailureLog } from './auth-failure-log.js'
 import type { VerifiedToken } from './issuer.js'
 import type { Issuers } from './issuers.js'
@@ -151,7 +151,7 @@ export class Authenticator {
   }
 
   #byCertificate(tlsPeer: TlsPeer | null): AuthContext {
-    if (tlsPeer === null || tlsPeer.certificate === null) throw unauthenticated(NO_CREDENTIAL)
+    if (tlsPeer === null || tlsPeer.certificate === null) throw noCredentialError()
     if (tlsPeer.error !== null) throw unauthenticated(tlsPeer.error)
     const { replica, clock } = this.#options
     const endMs = Date.parse(tlsPeer.certificate.validTo)

@@ -43,11 +43,11 @@ interface Peer {
   seenMs: number
 }
 
-/** 0.4.0 starts its reason with the same words, which is how it shows that it has no keys. */
-const CANNOT_VERIFY = 'this member cannot verify JWTs'
+/** 0.4.0 lacks `hasIssuerKeys`, and shows only by these words that it has no keys. */
+const NO_KEYS_IN_0_4 = 'this member cannot verify JWTs'
 
 const because = (cause: string): string =>
-  `${CANNOT_VERIFY}, because it has no keys of an issuer${cause}; see "issuer keys refused" in its log`
+  `this member cannot verify JWTs, because it has no keys of an issuer${cause}; see "issuer keys refused" in its log`
 
 export const NO_KEYS_YET = because(' yet')
 const STORED = because(', although the cluster has stored some')
@@ -128,7 +128,7 @@ function keysOf({ hasIssuerKeys, problems }: PeerReport): PeerKeys | null {
   if (hasIssuerKeys !== undefined) return hasIssuerKeys ? 'present' : 'absent'
   const unready = problems.find(({ code }) => code === 'NOT_READY')
   if (unready === undefined) return 'unknown'
-  return unready.detail.includes(CANNOT_VERIFY) ? 'absent' : null
+  return unready.detail.includes(NO_KEYS_IN_0_4) ? 'absent' : null
 }
 
 /** Whether a role's pattern can match a JWT's principal or one of its groups. */

@@ -313,7 +313,7 @@ function addErrorHandlers(app: App, context: Context, table: RouteTable): void {
     const known = classifyError(error)
     if (known !== null) {
       const retryAfterMs = ERRORS[known.code].status === 503 ? context.intake.retryAfterMs() : 0
-      return sendProblem(request, reply, known.code, known.detail, {}, retryAfterMs)
+      return sendProblem(request, reply, known.code, known.detail, known.extra, retryAfterMs)
     }
     context.telemetry.log('error', 'request.defect', { request: request.id, error })
     return sendProblem(request, reply, 'INTERNAL', ERRORS.INTERNAL.help)

@@ -28,8 +28,10 @@ export interface Authentication {
   readonly invalidReason?: () => string | null
 }
 
-/** The detail of a request without a credential. The CLI, also of released versions, matches "access is on". */
-export const NO_CREDENTIAL = 'access is on: present an API key, a JWT or a client certificate'
+const NO_CREDENTIAL = 'access is on: present an API key, a JWT or a client certificate'
+
+export const noCredentialError = (): ProtocolError =>
+  new ProtocolError('UNAUTHENTICATED', NO_CREDENTIAL, { missing: 'credential' })
 
 const ALL_RIGHTS = new Rights([{ name: '', version: 0, principals: [], rules: [{ prefix: '', verbs: VERBS }] }])
 const NO_RIGHTS = new Rights([])
@@ -88,7 +90,12 @@ export class AuthContext {
 
   /** Throws ProtocolError UNAUTHENTICATED. */
   assertValid(): void {
-    if (this.isInvalid()) throw new ProtocolError('UNAUTHENTICATED', this.#invalidReason!)
+    if (this.isInvalid()) throw this.#invalidError()
+  }
+
+  #invalidError(): ProtocolError {
+    if (this.authentication === null) return noCredentialError()
+    return new ProtocolError('UNAUTHENTICATED', this.#invalidReason!)
   }
 
   may(verb: Verb, name: string): boolean {
@@ -113,7 +120,7 @@ export class AuthContext {
 
   /** The error that names the missing permission, or why the credential is invalid. */
   deniedError(verb: Verb, name: string): ProtocolError {
-    if (this.#invalidReason !== null) return new ProtocolError('UNAUTHENTICATED', this.#invalidReason)
+    if (this.#invalidReason !== null) return this.#invalidError()
     const on = name === '' ? '' : ` on ${name}`
     const ignoresGroups = this.groups !== (this.authentication?.groups ?? '')
     const [which, format] =
@@ -121,7 +128,8 @@ export class AuthContext {
         ? ['groups', GROUP_FORMAT]
         : ['long groups', LONG_GROUP_FORMAT]
     const hint = ignoresGroups ? `; its ${which} grant nothing until the cluster uses format ${format}` : ''
-    return new ProtocolError('FORBIDDEN', `${this.principal} lacks ${verb.replace(':', ' ')}${on}${hint}`)
+    const detail = `${this.principal} lacks ${verb.replace(':', ' ')}${on}${hint}`
+    return new ProtocolError('FORBIDDEN', detail, { missing: 'permission' })
   }
 
   /** For history reads. Access changes, whatever their name, require permission to read the whole history. */

@@ -20,7 +20,7 @@ export {
 } from '../../quota/index.js'
 export { poolMapBytes } from '../../replica/index.js'
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
-export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
+export { AuthContext, type Authenticate, type Authentication, noCredentialError } from './auth-context.js'
 export {
   CLIENT_BYTES,
   ClientMemory,

@@ -49,3 +49,10 @@ export function explainOlderMember(feature: keyof typeof FEATURES): (error: unkn
     throw new CliError(error.exitCode, `${message} (${error.body!.code})`, error.body)
   }
 }
+
+/** What the request lacks. Members before 0.7.0 show it only by their wording. */
+export function missingOf({ missing, code, detail = '' }: Problem): Problem['missing'] {
+  if (missing !== undefined) return missing
+  if (code === 'UNAUTHENTICATED' && detail.startsWith('access is on')) return 'credential'
+  return code === 'FORBIDDEN' && detail.includes(' lacks ') ? 'permission' : undefined
+}

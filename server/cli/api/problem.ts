@@ -4,7 +4,7 @@ import { ERRORS } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration, printable } from '../io/output.js'
 import type { Problem } from './bodies.js'
-import { memberLacks } from './older-members.js'
+import { memberLacks, missingOf } from './older-members.js'
 
 /** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
 export function problemError(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
@@ -47,8 +47,7 @@ function describeProblem(problem: Problem): string {
   const row: { title: string; help: string } | undefined = ERRORS[code]
   const detail = problem.detail ?? problem.title ?? row?.title ?? 'rejected'
   const hint = problem.retryAfterMs ? `; try again in ${formatDuration(problem.retryAfterMs)}` : ''
-  // Only this prefix distinguishes a missing credential from an invalid one.
-  if (code === 'UNAUTHENTICATED' && detail.startsWith('access is on'))
+  if (missingOf(problem) === 'credential')
     return `${detail} (${code}); pass the credential with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
   return `${detail.replace(/\.$/, '')} (${code})${hint}`
 }

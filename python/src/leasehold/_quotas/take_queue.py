@@ -32,8 +32,9 @@ from typing import Literal
 from .._runtime.core import Runtime, Wakeup, lock
 from .._transport.backoff import jitter
 from .._transport.call import OUTAGE
+from .._transport.older_members import lacks_waiting_takes
 from .._transport.transport import Transport
-from ..errors import InvalidArgumentError, LeaseholdError
+from ..errors import LeaseholdError
 from .take_request import UPGRADE_CHECK_INTERVAL, TakeRequest, refund
 from .takes import TOKENS_MAX, Admission, Take
 
@@ -350,7 +351,7 @@ class WaitingTake:
         except LeaseholdError as error:
             if error.code == "LIMIT_REACHED":
                 return await self._send(request)  # The member's queue may be full, which is not an outage.
-            if not isinstance(error, InvalidArgumentError) or "waitMs" not in str(error):
+            if not lacks_waiting_takes(error):
                 raise
         self._state.poll_until = time.monotonic() + UPGRADE_CHECK_INTERVAL
         return None

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 from .._runtime.core import Wakeup, lock
 from ..errors import InvalidArgumentError, LeaseholdError, closed_error
+from .older_members import facts_in, is_unknown
 
 WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
 OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
@@ -138,10 +139,7 @@ class Reply:
 
     def rejects(self, name: str) -> bool:
         """Whether the member is too old to know this field or query parameter. It has then executed nothing."""
-        if self.code != "INVALID_ARGUMENT":
-            return False
-        kind, _, names = str(self.body.get("detail")).partition(": ")
-        return kind in ("unknown field", "unknown query parameter") and f'"{name}"' in names
+        return self.code == "INVALID_ARGUMENT" and is_unknown(name, str(self.body.get("detail")))
 
     def error(self) -> LeaseholdError:
         body, header = self.body, self.headers.get("retry-after", "")
@@ -153,6 +151,9 @@ class Reply:
             if self.code == "INVALID_ARGUMENT"
             else LeaseholdError(str(self.code), detail, bool(body.get("retryable")), retry_after=seconds)
         )
+        stated = {name: body[name] for name in ("header", "cost", "costMax") if name in body}
+        if facts := stated or facts_in(self.code, detail):
+            error._facts = facts
         if self.in_doubt or (self.status >= 500 and body.get("executed") is not False):
             error.executed = "unknown"
         return error

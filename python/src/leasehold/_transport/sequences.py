@@ -97,14 +97,15 @@ class RequestId:
         """Whether the cluster did not accept the sequence. If so, the next request will have a key."""
         if not isinstance(error, LeaseholdError) or "Leasehold-Sequence" not in self.headers:
             return False
-        unseen = error.code == "INVALID_ARGUMENT" and "Idempotency-Key" in str(error)
+        header = error._facts.get("header")
+        unseen = error.code == "INVALID_ARGUMENT" and header == "Idempotency-Key"
         if unseen and self._announced and not self._sequences.filtered:
             self._sequences.filtered = True
             log.warning("a proxy removes the Leasehold-Sequence header; forward it, or the rate of locks is limited")
         refused = (
             unseen
             or (error.code == "WRONG_CLUSTER" and self._assumed_cluster is not None)
-            or (error.code == "UPGRADE_PENDING" and "Leasehold-Sequence" in str(error))
+            or (error.code == "UPGRADE_PENDING" and header == "Leasehold-Sequence")
         )
         if refused:
             self._sequences.supported = False

@@ -50,7 +50,6 @@ _CAUSES = {
     "WRONG_CLUSTER": "this service's endpoints belong to another cluster",
     "CLOSED": "this service's client is closed",
 }
-_NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
 _EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
 _TIMEOUT_WARNING_INTERVAL = 60.0
@@ -274,7 +273,7 @@ class Limiter:
         try:
             return await self._attempt(take, wait)
         except InvalidArgumentError as error:
-            if take.plan is None or _NEVER_ADMITTED.search(str(error)):
+            if take.plan is None or "costMax" in error._facts:
                 raise
         # The plan may come from the request, or may have just been removed.
         decided = await self._attempt(replace(take, plan=None), wait)
@@ -307,8 +306,9 @@ class Limiter:
             return self._undecided(self._fails_open)
         # Also after LIMIT_REACHED, or the open breaker would pass the requests that the cluster refuses.
         self._breaker.succeeded()
-        if never := _NEVER_ADMITTED.search(str(error)):
-            return _rejected("QUOTA_EXCEEDED", never[0], {}, cost=int(never[1]), limit=int(never[2]))
+        if "costMax" in (facts := error._facts):
+            detail = str(error).removeprefix(f"{error.code}: ")
+            return _rejected("QUOTA_EXCEEDED", detail, {}, cost=facts.get("cost"), limit=facts["costMax"])
         if (choice := self._choice_for(error.code)) == "error":
             raise error
         self._warn(f"a request was not decided: {error if error.code in FORBIDDEN else error.code}")

@@ -62,7 +62,9 @@ export function sessionRoute(app: App, context: Context): void {
 
 export function requireUpgrade(request: FastifyRequest, reply: FastifyReply): void {
   reply.header('upgrade', 'websocket')
-  sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade')
+  sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade', {
+    missing: 'webSocketUpgrade',
+  })
 }
 
 const WEBSOCKET_KEY = /^[A-Za-z0-9+/]{22}==$/

@@ -27,7 +27,7 @@ import { etagOf } from '../request/preconditions.js'
 import type { Rejection } from '../request/problem.js'
 import { requireSequenceFormat } from '../request/sequence.js'
 import type { SchemaOf } from '../schemas/bodies.js'
-import { requestTokenOf } from './request-identity.js'
+import { KEY_HEADER, requestTokenOf } from './request-identity.js'
 import type { CommandResult, Operation, Requester } from './request-types.js'
 import { type CommandOf, failureOf, type ResultNames, type ResultOp, rejectionOf, resultBody } from './result-bodies.js'
 
@@ -49,6 +49,7 @@ function parsePollMs({ headers }: FastifyRequest): number | null {
     'INVALID_ARGUMENT',
     'Leasehold-Poll-Ms: also send an Idempotency-Key, or for an acquire a Leasehold-Sequence, to keep your place. ' +
       'If you sent one, a proxy has removed it',
+    KEY_HEADER,
   )
 }
 

@@ -5,6 +5,17 @@ import type { Context } from '../context.js'
 /** No version accepts a key with a space, so such a key fails a request whose sequence is removed or ignored. */
 export const SEQUENCE_KEY_PREFIX = 'sequence '
 
+export const KEY_HEADER = { header: 'Idempotency-Key' } as const
+
+/** The header in the error is how a client detects that its sequence was removed. */
+function checkKeyHeader(key: unknown): string {
+  try {
+    return checkIdempotencyKey(key)
+  } catch (error) {
+    throw new ProtocolError('INVALID_ARGUMENT', (error as ProtocolError).message, KEY_HEADER)
+  }
+}
+
 /** The token that Idempotency-Key or Leasehold-Sequence gives, or null. Throws ProtocolError INVALID_ARGUMENT. */
 export function requestTokenOf(
   { replica }: Context,
@@ -14,11 +25,12 @@ export function requestTokenOf(
 ): RequestToken | null {
   if (key === undefined && sequence === undefined) return null
   const knownMs = replica.state.timeMs
-  if (sequence === undefined) return { scope: `p:${principal}`, key: checkIdempotencyKey(key), lowest: 0, knownMs }
+  if (sequence === undefined) return { scope: `p:${principal}`, key: checkKeyHeader(key), lowest: 0, knownMs }
   if (key !== undefined && key !== SEQUENCE_KEY_PREFIX + sequence)
     throw new ProtocolError(
       'INVALID_ARGUMENT',
       'Idempotency-Key: beside Leasehold-Sequence, it must be "sequence ID:NUMBER:LOWEST" with the same value, or absent',
+      KEY_HEADER,
     )
   const parsed = parseSequence(String(sequence))
   return { scope: parsed.scope, key: parsed.key, lowest: parsed.lowest, knownMs }

@@ -19,10 +19,10 @@ const CLOCK_OFFSET_S_MAX = 5
 const BACKUP_AGE_MS_MAX = 26 * HOUR_MS
 const FROZEN_POOLS_NAMED_MAX = 5
 
-/** `unready` is the reason that the member is not ready, or null. */
+/** `unready` is why the member is not ready, or null. */
 export function memberProblems(
   member: string,
-  unready: string | null,
+  unready: { readonly detail: string; readonly facts: { readonly unreadyCause: string } } | null,
   gauge: Gauges,
   wallMs: number,
   reason: Reasons = () => undefined,
@@ -30,7 +30,10 @@ export function memberProblems(
   const problems: Problem[] = []
   const add = (severity: Problem['severity'], code: string, detail: string): void =>
     void problems.push({ severity, code, detail, member })
-  if (unready !== null) add('critical', 'NOT_READY', `${member} is not ready: ${unready}.`)
+  if (unready !== null) {
+    const detail = `${member} is not ready: ${unready.detail}.`
+    problems.push({ severity: 'critical', code: 'NOT_READY', detail, member, unreadyCause: unready.facts.unreadyCause })
+  }
   if (gauge('disk_low') > 0) add('critical', 'DISK_LOW', `The disk of ${member} is nearly full. Free some space.`)
   const expiry = describeExpiry(gauge('certificate_end_seconds'), wallMs)
   if (expiry !== null) {

@@ -41,8 +41,10 @@ const FASTIFY_CODES: Readonly<Record<string, ErrorCode>> = {
 }
 
 /** Maps an error that reached Fastify's error handler to a code and detail. Returns null for an unexpected error. */
-export function classifyError(error: FastifyError | Error): { code: ErrorCode; detail: string } | null {
-  if (error instanceof ProtocolError) return { code: error.code, detail: error.message }
+export function classifyError(
+  error: FastifyError | Error,
+): { code: ErrorCode; detail: string; extra?: ProblemExtra } | null {
+  if (error instanceof ProtocolError) return { code: error.code, detail: error.message, extra: { ...error.facts } }
   const { code, statusCode } = error as Partial<FastifyError>
   const known = code === undefined ? undefined : FASTIFY_CODES[code]
   if (known !== undefined) return { code: known, detail: known === 'TOO_LARGE' ? error.message : ERRORS[known].help }

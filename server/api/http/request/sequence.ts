@@ -27,6 +27,7 @@ export function requireSequenceFormat(context: Context, request: FastifyRequest)
   return readState(context, request, () => {
     const { state } = context.replica
     if (state.format >= SEQUENCE_FORMAT) return
-    throw new ProtocolError('UPGRADE_PENDING', `Leasehold-Sequence: ${upgradePendingDetail(state, SEQUENCE_FORMAT)}`)
+    const header = 'Leasehold-Sequence'
+    throw new ProtocolError('UPGRADE_PENDING', `${header}: ${upgradePendingDetail(state, SEQUENCE_FORMAT)}`, { header })
   })
 }

@@ -108,14 +108,14 @@ function memberActivity(context: Context, window: ActivityWindow): MemberActivit
   const wallMs = context.clock.wallMs()
   const skewMs = Math.round((wallMs - nowMs) / ACTIVITY.stepMs) * ACTIVITY.stepMs
   activity.flush(wallMs)
-  const unready = checkReadiness(context, true)?.detail ?? null
+  const unready = checkReadiness(context, true)
   const gauge = gaugesOf(context)
   const reason = (name: GaugeName): string | undefined => context.metrics?.gaugeReason(name)
   const problems = [
     ...memberProblems(member, unready, gauge, wallMs, reason),
     // The reason for not being ready may already quote the failure.
     ...etcdProblems(member, gauge, reason, wallMs).filter(
-      ({ code }) => code !== 'ETCD_DOWN' || !unready?.includes(reason('etcd_up')!),
+      ({ code }) => code !== 'ETCD_DOWN' || !unready?.detail.includes(reason('etcd_up')!),
     ),
   ]
   const series = activity.series(endMs + skewMs)

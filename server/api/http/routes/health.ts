@@ -42,6 +42,7 @@ const ETCD_DETAILS = {
 interface Unready {
   readonly code: 'SHUTTING_DOWN' | 'NO_QUORUM'
   readonly detail: string
+  readonly facts: { readonly unreadyCause: string; readonly etcdProblem?: string }
 }
 
 /** Returns why the member is not ready, or null. `mayNameMembers`: the caller may see member names and addresses. */
@@ -50,17 +51,23 @@ export function checkReadiness(
   mayNameMembers = false,
 ): Unready | null {
   const cause = intake.draining ? 'stopping' : replica.unreadyCause
-  if (cause === null) return guard.unreadyReason === null ? null : { code: 'NO_QUORUM', detail: guard.unreadyReason }
+  const unready = (unreadyCause: string, detail: string, more?: { etcdProblem: string }): Unready => ({
+    code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM',
+    detail,
+    facts: { unreadyCause, ...more },
+  })
+  if (cause === null) {
+    if (guard.unreadyReason === null) return null
+    return unready(guard.lockedReason === null ? 'noIssuerKeys' : 'locked', guard.unreadyReason)
+  }
   const { etcd } = replica.status
   if (etcd !== undefined && (cause === 'noLeader' || cause === 'lagging')) {
-    const detail = etcd.problem === null ? ETCD_DETAILS[cause] : ETCD_UNUSABLE
-    return {
-      code: 'NO_QUORUM',
-      detail: mayNameMembers && etcd.problem !== null ? `${detail}: ${etcd.problem}` : detail,
-    }
+    if (etcd.problem === null) return unready(cause, ETCD_DETAILS[cause])
+    if (!mayNameMembers) return unready('etcdUnavailable', ETCD_UNUSABLE)
+    return unready('etcdUnavailable', `${ETCD_UNUSABLE}: ${etcd.problem}`, { etcdProblem: etcd.problem })
   }
-  const hint = cause === 'noLeader' && mayNameMembers ? quorumHint(replica.status) : ''
-  return { code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM', detail: `${DETAILS[cause]}${hint}` }
+  if (cause !== 'noLeader') return unready(cause, DETAILS[cause])
+  return unready('noQuorum', `${DETAILS.noLeader}${mayNameMembers ? quorumHint(replica.status) : ''}`)
 }
 
 function quorumHint({ peers, refusal = null }: MemberStatus): string {
@@ -102,7 +109,7 @@ export function healthRoutes(app: App, context: Context): void {
       const open = !context.replica.state.access.enabled && context.authenticator.lockedReason === null
       const unready = checkReadiness(context, open && !request.span.foreignHost)
       if (unready === null) sendBody(reply, 'json', 200, { ready: true } satisfies Body<'Ready'>)
-      else sendProblem(request, reply, unready.code, unready.detail)
+      else sendProblem(request, reply, unready.code, unready.detail, unready.facts)
     },
   )
 }

@@ -82,7 +82,7 @@ function sendRetryableStream(
   if (!isTransient || !acceptsOnlyEventStream(request.headers.accept)) throw error
   const retryAfterMs = context.intake.retryAfterMs()
   request.span.setOutcome(ERRORS[error.code].wire, FAILURE.encode({ detail: error.message, retryAfterMs }))
-  const rejection = problem(error.code, error.message, { requestId: request.id }, retryAfterMs)
+  const rejection = problem(error.code, error.message, { requestId: request.id, ...error.facts }, retryAfterMs)
   return reply.type('text/event-stream; charset=utf-8').send(problemAsEventStream(rejection, cursor))
 }
 

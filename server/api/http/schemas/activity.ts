@@ -1,6 +1,6 @@
 /** The schema of the cluster's activity. The document names it after its operation. */
 import * as Type from 'typebox'
-import { Enum, Ms } from './common.js'
+import { Enum, Ms, UnreadyCause } from './common.js'
 import { Int32 } from './widths.js'
 
 const Rates = (description: string) => Type.Array(Type.Number(), { description })
@@ -24,6 +24,7 @@ export const Activity = Type.Object({
       code: Type.String(),
       detail: Type.String(),
       member: Type.Optional(Type.String({ description: 'Absent if the problem concerns the whole cluster' })),
+      unreadyCause: UnreadyCause,
       between: Type.Optional(
         Type.Array(Type.String(), { description: 'For PEER_LINK_DOWN, the two members that cannot reach each other' }),
       ),

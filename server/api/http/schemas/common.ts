@@ -23,6 +23,7 @@ import {
   OFFER,
   PERIODS,
   PREFIX,
+  type ProblemFacts,
   type QuotaChange,
   RECORDED,
   REPLAYED,
@@ -376,6 +377,10 @@ export const Limits = Type.Optional(
 const Only = <Schema extends TSchema>(code: ErrorCode, schema: Schema, description: string) =>
   Type.Optional<Schema>({ ...schema, description: `${code}: ${description}` })
 
+export const UnreadyCause = Type.Optional(
+  OpenEnum<string>('Why the member cannot serve, such as starting, noQuorum or etcdUnavailable'),
+)
+
 export const Problem = Type.Object(
   {
     code: OpenEnum<ErrorCode>('Stable error code, such as LEASE_HELD. Each response lists its codes'),
@@ -386,6 +391,14 @@ export const Problem = Type.Object(
     executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
     retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
     requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
+    unreadyCause: UnreadyCause,
+    etcdProblem: Only('NO_QUORUM', Type.String(), 'what is wrong with etcd, if the caller may see it'),
+    missing: Type.Optional(
+      OpenEnum<Required<ProblemFacts>['missing']>('What the request lacks: credential, permission or webSocketUpgrade'),
+    ),
+    header: Type.Optional(Type.String({ description: 'Idempotency-Key or Leasehold-Sequence, if it is the cause' })),
+    cost: Only('INVALID_ARGUMENT', Count(''), 'a cost that can never be admitted'),
+    costMax: Only('INVALID_ARGUMENT', Count(''), 'with cost, the most that the quota admits at once'),
     holder: Only('LEASE_HELD', Name, 'the current holder; of several, the one that expires first'),
     remainingMs: Only('LEASE_HELD', Int32(Ms('')), 'time until the lease may be free'),
     meta: Only('LEASE_HELD', view.meta, "the holder's meta"),

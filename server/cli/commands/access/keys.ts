@@ -6,10 +6,10 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf, parseDuration } from '@leasehold/protocol'
 import { hashKey, newKey } from '../../../api/access/keys.js'
-import type { Body } from '../../api/bodies.js'
+import type { Body, Problem } from '../../api/bodies.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
-import { explainOlderMember } from '../../api/older-members.js'
+import { explainOlderMember, missingOf } from '../../api/older-members.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { jsonLine, table } from '../../io/output.js'
@@ -22,6 +22,9 @@ const out = {
   format: 'path',
   help: 'write the key to this new file, readable only by you (default: print it)',
 } as const
+
+const showsAuthentication = (problem: Problem): boolean =>
+  problem.code === 'ACCESS_CONFLICT' || missingOf(problem) !== undefined
 
 const init = command({
   name: 'access init',
@@ -36,7 +39,7 @@ const init = command({
       http
         .request<Body<'Key'>>({ method: 'POST', path: '/v1/access/init', body: { hash } })
         .catch((error: CliError) => {
-          if (!/^access is on|lacks access manage/.test(error.message)) throw error
+          if (error.body === undefined || !showsAuthentication(error.body)) throw error
           throw new CliError(
             EXIT.rejected,
             'authentication is already enabled; use "access key create" for more keys',

@@ -162,7 +162,8 @@ t.test('problems appear at their thresholds', async (t) => {
   const DAY_S = 86_400
   const found = (values: Record<string, number>, backupAgeMs: number | null = null, unready: string | null = null) => {
     const gauge = (name: string) => values[name] ?? 0
-    const all = [...memberProblems('n1', unready, gauge, 1_000), ...clusterProblems(gauge, backupAgeMs)]
+    const why = unready === null ? null : { detail: unready, facts: { unreadyCause: 'lagging' } }
+    const all = [...memberProblems('n1', why, gauge, 1_000), ...clusterProblems(gauge, backupAgeMs)]
     return all.map(({ severity, code }) => `${severity} ${code}`)
   }
   t.same(found({}), [])

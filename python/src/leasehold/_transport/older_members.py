@@ -1,0 +1,34 @@
+"""Reads the wording of older members, which have no field for it. See `protocol/vectors/messages.json`."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from ..errors import LeaseholdError
+
+_NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
+_NO_ALLOWANCES = re.compile(r'unknown field: .*"(allowances|timeZone)"')
+
+
+def facts_in(code: str | None, detail: str) -> dict[str, Any]:
+    """The fields that a problem document has since 0.7.0."""
+    if never := _NEVER_ADMITTED.search(detail):
+        return {"cost": int(never[1]), "costMax": int(never[2])}
+    header = {"INVALID_ARGUMENT": "Idempotency-Key", "UPGRADE_PENDING": "Leasehold-Sequence"}.get(code or "")
+    return {"header": header} if header and header in detail else {}
+
+
+def is_unknown(name: str, detail: str) -> bool:
+    """Whether the detail of an INVALID_ARGUMENT lists this field or query parameter as unknown."""
+    kind, _, names = detail.partition(": ")
+    return kind in ("unknown field", "unknown query parameter") and f'"{name}"' in names
+
+
+def lacks_allowances(error: LeaseholdError) -> bool:
+    """Whether the member is older than 0.4.0."""
+    return _NO_ALLOWANCES.search(str(error)) is not None
+
+
+def lacks_waiting_takes(error: LeaseholdError) -> bool:
+    return error.code == "INVALID_ARGUMENT" and "waitMs" in str(error)
