@@ -6,7 +6,7 @@
  * has shown no holder with another count. Of two grants that coexist, the read for the later one shows the earlier.
  */
 
-import { LEASE_OPS, LIMITS, leaseInfoOf, OUTCOME_OPS, type ReplyOf } from '@leasehold/protocol/core'
+import { type BackoffReply, LEASE_OPS, LIMITS, leaseInfoOf, OUTCOME_OPS } from '@leasehold/protocol/core'
 import { LeaseholdError } from '../errors.js'
 import { type AcquireArgs, type AcquireDeps, acquire, nullIfHeld } from '../lease/acquire.js'
 import { type BoundedRenewal, renewUntilStopped } from '../lease/bounded-renewal.js'
@@ -23,9 +23,7 @@ export const BATCH_MAX = 100
 
 type Acquires = Pick<PartitionArgs<unknown>, 'slot' | 'membership'>
 
-type Backoff = ReplyOf<typeof OUTCOME_OPS.backoff.reply>
-
-const NO_BACKOFF: Backoff = { backoffMs: 0, failedToken: 0 }
+const NO_BACKOFF: BackoffReply = { backoffMs: 0, failedToken: 0 }
 
 /** The reason why a worker cannot have partitions for now. */
 export const standbyError = (why: string): LeaseholdError =>
@@ -99,7 +97,7 @@ export class Group {
     return workersOf(holders)
   }
 
-  backoffOf(partition: number): Promise<Backoff> {
+  backoffOf(partition: number): Promise<BackoffReply> {
     return this.#readBackoff(this.#acquires.slot.name, partition)
   }
 
@@ -152,9 +150,9 @@ export class Group {
     throw new CrashWait(backoffMs)
   }
 
-  async #readBackoff(name: string, slot: number): Promise<Backoff> {
+  async #readBackoff(name: string, slot: number): Promise<BackoffReply> {
     if (!this.#hasRecords) return NO_BACKOFF
-    const request = { operation: OUTCOME_OPS.backoff, args: { name, slot }, ok: (backoff: Backoff) => backoff }
+    const request = { operation: OUTCOME_OPS.backoff, args: { name, slot }, ok: (backoff: BackoffReply) => backoff }
     return sendRequest(this.#deps, this.#callOptions, request).catch((error: unknown) => {
       // A member before 0.6.0 does not know the operation.
       if (error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT') return NO_BACKOFF

@@ -6,7 +6,7 @@
  * only under a valid lease. A timer renews it between the calls, but during one only for `renewFor`.
  */
 
-import { describe, errorBackoffMs } from '@leasehold/protocol/core'
+import { type BackoffCause, describe } from '@leasehold/protocol/core'
 import { invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { BoundedRenewal, renewUntilStopped } from '../lease/bounded-renewal.js'
@@ -49,6 +49,8 @@ export interface Inheritance {
   /** Consecutive failures. */
   readonly failures: number
   readonly backoffMs: number
+  /** Of the backoff, if there is one. */
+  readonly cause: BackoffCause
 }
 
 /** What a tenure needs from its worker. */
@@ -73,6 +75,7 @@ export class Tenure<State> {
   readonly #args: PartitionArgs<State>
   readonly #owner: TenureOwner
   readonly #grant: Grant
+  readonly #inherited: Inheritance
   /** Aborts once no further round may start. */
   readonly #ending = new AbortController()
   /** Null during a call. */
@@ -91,6 +94,7 @@ export class Tenure<State> {
 
   constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease, inherited: Inheritance) {
     this.lease = lease
+    this.#inherited = inherited
     this.#failures = inherited.failures
     this.#backoffMs = inherited.backoffMs
     this.#deps = deps
@@ -214,8 +218,8 @@ export class Tenure<State> {
   async #waitOutBackoff(): Promise<void> {
     const { clocks } = this.#deps
     const { partition } = this
-    // Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
-    const isPolled = this.#backoffMs > errorBackoffMs(this.#failures)
+    // Such a backoff ends when the calls return.
+    const isPolled = this.#inherited.cause === 'hangs'
     let endMs = clocks.monotonicMs() + this.#backoffMs
     for (let polls = 0; this.#mayRun; polls++) {
       const ownMs = this.#owner.ownBackoffMs(partition, this.#grant.outcomes?.recorded !== undefined)

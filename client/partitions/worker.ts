@@ -11,6 +11,7 @@ import { TIMEOUT } from '../lease/outcome-log.js'
 import { DISPOSE_MS } from '../lease/release.js'
 import type { Loop } from '../lease/shutdown.js'
 import { ErrorReporter, isTransient } from '../lease/work-errors.js'
+import { inferBackoffCause } from '../rpc/older-member.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { jitter } from '../util/backoff.js'
@@ -21,7 +22,7 @@ import { type FailedTenure, Health, type Slice } from './health.js'
 import type { PartitionArgs } from './options.js'
 import { Permits } from './permits.js'
 import { pollMs, shareOf } from './shares.js'
-import { Tenure, type TenureOwner } from './tenure.js'
+import { type Inheritance, Tenure, type TenureOwner } from './tenure.js'
 
 /** Once a tenure has worked for this long, the partition's earlier hangs no longer count. */
 const RECOVERED_MS = 300_000
@@ -221,13 +222,20 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     for (const tenure of ordered.slice(0, excess)) tenure.end('is moving to another worker')
   }
 
-  #start(lease: Lease): void {
+  /** From the cluster's record, or without one, from this worker's own failures. */
+  #inherit(lease: Lease): Inheritance {
     const { slot } = lease
     const health = this.#health
     const recorded = Lease.grantOf(lease).outcomes?.recorded
-    if (recorded?.failures === 0) health.forget(slot)
-    const inherited = recorded ?? { failures: health.failuresOf(slot), backoffMs: health.backoffMs(slot, this.#nowMs) }
-    const tenure = new Tenure(this.#deps, this.#args, this, lease, inherited)
+    if (recorded === undefined)
+      return { failures: health.failuresOf(slot), backoffMs: health.backoffMs(slot, this.#nowMs), cause: 'errors' }
+    const { failures, backoffMs, backoffCause } = recorded
+    if (failures === 0) health.forget(slot)
+    return { failures, backoffMs, cause: backoffCause ?? inferBackoffCause(failures, backoffMs) }
+  }
+
+  #start(lease: Lease): void {
+    const tenure = new Tenure(this.#deps, this.#args, this, lease, this.#inherit(lease))
     this.#tenures.add(tenure)
     if (this.#stopping.signal.aborted) tenure.end('is being released, because its worker is stopping')
     void tenure.run().then(() => {
@@ -235,7 +243,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       // An acquire gets the lowest free partition, so the highest would starve if others were always free.
       if (tenure.isSliced) this.#wakeUp.abort()
       // The call was only slow, as behind a table lock.
-      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) health.endAbsence(this.#nowMs)
+      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) this.#health.endAbsence(this.#nowMs)
     })
   }
 

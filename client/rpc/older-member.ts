@@ -61,3 +61,9 @@ export function explainUnmet({ unmet }: Call, error: LeaseholdError): LeaseholdE
   const detail = `the member does not support ${unmet.feature}; upgrade every member to ${release} or later`
   return new LeaseholdError('UPGRADE_PENDING', detail, { executed: error.executed, cause: error })
 }
+
+/** A member of 0.6.0 sends no cause with a backoff. Only hanging calls make it longer than that release's after errors. */
+export function inferBackoffCause(failures: number, backoffMs: number): 'errors' | 'hangs' {
+  const afterErrorsMs = failures === 0 ? 0 : Math.min(30_000, 250 * 2 ** (failures - 1))
+  return backoffMs > afterErrorsMs ? 'hangs' : 'errors'
+}

@@ -175,9 +175,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.assignments, o.next, o.plansLeft, o.anchorsLeft],
     toObject: (v) => ({ assignments: v[0], next: v[1], plansLeft: v[2], anchorsLeft: v[3] }),
   },
-  'backoffMs failedToken': {
-    toArray: (o) => [o.backoffMs, o.failedToken],
-    toObject: (v) => ({ backoffMs: v[0], failedToken: v[1] }),
+  'backoffMs failedToken backoffCause': {
+    toArray: (o) => [o.backoffMs, o.failedToken, o.backoffCause],
+    toObject: (v) => ({ backoffMs: v[0], failedToken: v[1], backoffCause: v[2] }),
   },
   'clusterMs': {
     toArray: (o) => [o.clusterMs],
@@ -207,9 +207,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.events, o.next],
     toObject: (v) => ({ events: v[0], next: v[1] }),
   },
-  'failures backoffMs window attempt': {
-    toArray: (o) => [o.failures, o.backoffMs, o.window, o.attempt],
-    toObject: (v) => ({ failures: v[0], backoffMs: v[1], window: v[2], attempt: v[3] }),
+  'failures backoffMs window attempt backoffCause': {
+    toArray: (o) => [o.failures, o.backoffMs, o.window, o.attempt, o.backoffCause],
+    toObject: (v) => ({ failures: v[0], backoffMs: v[1], window: v[2], attempt: v[3], backoffCause: v[4] }),
   },
   'freed': {
     toArray: (o) => [o.freed],

@@ -72,6 +72,10 @@ export function checkReport({ runs, failures = 0, error, message }: Report): voi
 
 const FAILURES = natural('How many of the latest runs or rounds failed in a row, under any holder')
 const WINDOW = natural('Identifies the window of a job with attempts; otherwise 0')
+export const BACKOFF_CAUSE = oneOf(
+  ['errors', 'hangs', 'crashes'],
+  'Present if backoffMs is above 0: errors of rounds, hangs (it ends early if the calls return), or crashes of workers',
+)
 
 /** The state of a grant's record. A reply has it only if the request asked for a record, and the cluster keeps one. */
 export const RECORDED = reply({
@@ -79,6 +83,7 @@ export const RECORDED = reply({
   backoffMs: natural('How long to wait, while holding the partition, before running it'),
   window: WINDOW,
   attempt: natural('The number of this run in its window, from 1; otherwise 0'),
+  backoffCause: optional(BACKOFF_CAUSE),
 })
 
 /** Why a job's caller did not get the lease. */
@@ -97,6 +102,8 @@ export const JOB_HELD = reply({
 export const RECORDED_FIELD = optional(nested(RECORDED))
 export const JOB_HELD_FIELD = optional(nested(JOB_HELD))
 
+export type BackoffCause = NonNullable<Recorded['backoffCause']>
+export type BackoffReply = ReplyOf<typeof OUTCOME_OPS.backoff.reply>
 export type Recorded = ReplyOf<typeof RECORDED>
 export type JobHeld = ReplyOf<typeof JOB_HELD>
 
@@ -108,6 +115,7 @@ export const OUTCOME_OPS = {
     reply: reply({
       backoffMs: natural('How long the partition must not run; for NAME/workers, how long a new worker waits to join'),
       failedToken: natural('If the latest round failed, the fencing token under which it ran; otherwise 0'),
+      backoffCause: optional(BACKOFF_CAUSE),
     }),
     workClass: 'read',
     permissions: ['lease:read', 'lease:hold'],

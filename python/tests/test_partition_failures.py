@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import json
 import math
 import re
 import threading
@@ -10,13 +11,14 @@ import unittest
 from types import SimpleNamespace
 from unittest import mock
 
-from support import HANG, Stub, forward, response, until
+from support import HANG, ROOT, Stub, forward, response, until
 from test_partitions import PartitionCase, expire
 
-from leasehold._leases.outcomes import TIMEOUT
+from leasehold._leases.outcomes import TIMEOUT, OutcomeLog
 from leasehold._partitions.backoffs import error_backoff, hang_backoff
 from leasehold._partitions.group import Group
 from leasehold._partitions.health import FailedTenure, Health
+from leasehold._transport.older_members import infer_backoff_cause
 
 
 def refuse(*_):
@@ -118,6 +120,21 @@ class Failures(FailureCase):
         self.assertEqual((len(tries), other.owned, self.held()), (3, {}, [1, 1]))
         unblock.set()
         until(lambda: other.owned and self.held() == [1, 2])
+
+    def test_hangs_are_reported_only_if_they_are_the_cause_of_the_backoff(self):
+        def note_grant(log, body, real=OutcomeLog.note_grant):
+            real(log, {"recorded": {"window": 0, "attempt": 0, **recorded}})
+
+        self.enter(mock.patch.object(OutcomeLog, "note_grant", note_grant))
+        for recorded, hangs in (  # noqa: B007
+            ({"failures": 1, "backoffMs": 500, "backoffCause": "errors"}, 0),
+            ({"failures": 8, "backoffMs": 30_000, "backoffCause": "hangs"}, 1),
+            ({"failures": 8, "backoffMs": 600_000}, 1),
+            ({"failures": 1, "backoffMs": 250}, 0),
+        ):
+            worker = self.start(lambda *_: "stop", count=1)
+            worker.done.result(HANG)
+            self.assertEqual(["still hang" in error for error in worker.errors], [True] * hangs, recorded)
 
     def test_the_short_backoff_of_the_partition_that_probes_also_ends_when_its_calls_return(self):
         unblock, tries = threading.Event(), [0, 0]
@@ -331,7 +348,10 @@ class Rules(unittest.TestCase):
     FAILED = FailedTenure(0, token=7, failures=3, was_healthy=True, cause=TIMEOUT, call_seconds=1)
 
     def test_the_backoffs(self):
-        self.assertEqual([error_backoff(count) for count in (0, 1, 3, 7, 8, 2**53)], [0, 0.25, 1, 16, 30, 30])
+        for row in json.loads((ROOT / "protocol/vectors/backoffs.json").read_text())["afterErrors"]:
+            failures, ms = row["failures"], row["backoffMs"]
+            self.assertEqual(error_backoff(failures), ms / 1000)
+            self.assertEqual([infer_backoff_cause(failures, one) for one in (ms, ms + 1)], ["errors", "hangs"])
         self.assertEqual([hang_backoff(count) for count in range(7)], [0, 0, 0, 300, 3600, math.inf, math.inf])
 
     def absence(self, health, **facts):

@@ -8,6 +8,7 @@
 import {
   type AssignmentsPage,
   type AssignmentsQuery,
+  type BackoffReply,
   type ClusterMs,
   type Command,
   type Configuration,
@@ -82,8 +83,7 @@ import { drainBacklog } from './leases/backlog-steps.js'
 import { type LeaseSearch, type SearchResult, searchLeases } from './leases/search.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { type JobView, jobView, jobViews } from './outcomes/job-views.js'
-import { backoffMsOf } from './outcomes/runs.js'
-import { isNobodyWorking } from './outcomes/workers.js'
+import { backoffReplyOf } from './outcomes/runs.js'
 import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
 import { DONE } from './replies.js'
@@ -332,14 +332,8 @@ export class Machine {
     return jobViews(this.#state(), prefix, wallMs)
   }
 
-  /** The reply to a Backoff query. */
-  backoff(name: string, slot: number): { readonly backoffMs: number; readonly failedToken: number } {
-    const record = this.#state().outcomes.get(name, slot)
-    if (record === undefined) return { backoffMs: 0, failedToken: 0 }
-    const failedToken = record.failures > 0 ? record.lastFailure!.token : 0
-    const backoffMs = backoffMsOf(this.#state(), record)
-    const isWaived = backoffMs > 0 && record.kind === 'workers' && isNobodyWorking(this.#state(), record)
-    return { backoffMs: isWaived ? 0 : backoffMs, failedToken }
+  backoff(name: string, slot: number): BackoffReply {
+    return backoffReplyOf(this.#state(), name, slot)
   }
 
   get outcomeRecordCount(): number {

@@ -1,10 +1,10 @@
 /** Read-only views of jobs, leaders and partition groups: the records of one name, and what follows from them. */
-import { workersNameOf } from '@leasehold/protocol'
+import { type BackoffCause, workersNameOf } from '@leasehold/protocol'
 import { isKept, LEASE_STATE, type Lease, slotOf } from '../leases/lease.js'
 import { isOver } from '../leases/succession.js'
 import type { State } from '../state.js'
 import type { AttemptWindow, Failure, OutcomeRecord } from './record.js'
-import { backoffMsOf, hangsOf } from './runs.js'
+import { backoffOf, hangsOf } from './runs.js'
 
 /** The most urgent first. */
 export const JOB_STATUSES = ['failing', 'overdue', 'unowned', 'ok'] as const
@@ -25,6 +25,7 @@ export interface SlotView {
   readonly succeededAtMs: number
   readonly lastFailure: FailureView | null
   readonly backoffMs: number
+  readonly backoffCause?: BackoffCause | undefined
   readonly hangingCalls: number
 }
 
@@ -172,7 +173,7 @@ function slotView(
   wallMs: number,
 ): SlotView {
   const { slot, kind, succeededAtMs, lastFailure } = record
-  const backoffMs = backoffMsOf(state, record)
+  const { backoffMs, backoffCause } = backoffOf(state, record)
   // The record says nothing about a holder that reports no outcomes. The slots of a job are interchangeable.
   const isOutdated =
     (grant !== undefined && grant.token !== record.token) ||
@@ -188,6 +189,7 @@ function slotView(
     succeededAtMs,
     lastFailure: lastFailure && failureView(lastFailure, slot),
     backoffMs,
+    backoffCause,
     hangingCalls: hangsOf(state, record).length,
   }
 }

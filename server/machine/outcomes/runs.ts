@@ -5,6 +5,7 @@
  * failure that the cluster infers is the expiry of a running grant, and a record never decides who holds a lease.
  */
 import {
+  type BackoffReply,
   type EventCause,
   errorBackoffMs,
   hangBackoffMs,
@@ -18,7 +19,7 @@ import { type Lease, slotOf, slotsOf } from '../leases/lease.js'
 import type { State } from '../state.js'
 import type { Hang, OutcomeRecord } from './record.js'
 import { endAttempt, holdsLease, keptUntilMs } from './windows.js'
-import { noteCrash, noteWorkerFailure } from './workers.js'
+import { isNobodyWorking, noteCrash, noteWorkerFailure } from './workers.js'
 
 /** The errors that the cluster records by itself. */
 export const CLUSTER_ERRORS = { expired: 'expired', hang: 'hang', unknown: 'failed' } as const
@@ -31,6 +32,10 @@ const HANGS_MAX = 8
  */
 const PROBE_FROM_HANGS = 3
 const PROBE_BACKOFF_MS = [30_000, 30_000, 60_000, 120_000, 300_000, 300_000]
+
+type Backoff = Pick<BackoffReply, 'backoffMs' | 'backoffCause'>
+
+const NO_BACKOFF: Backoff = { backoffMs: 0 }
 
 /** What a record forgets when its name is used for another kind of work. */
 const FORGOTTEN = { failures: 0, lastFailure: null, backoffEndMs: 0, expectEveryMs: 0, hangs: [] } as const
@@ -178,21 +183,32 @@ export function reportHang(state: State, record: OutcomeRecord, token: number, t
 export const hangsOf = (state: State, { hangs }: OutcomeRecord): Hang[] =>
   hangs.filter(({ endMs }) => !state.time.hasExpired(endMs))
 
-/** How long a partition must not run, or a new worker must wait before it joins. */
-export function backoffMsOf(state: State, record: OutcomeRecord): number {
+/** How long a partition must not run, or a new worker must wait before it joins, and why. */
+export function backoffOf(state: State, record: OutcomeRecord): Backoff {
   const { nowMs } = state.time
-  if (record.kind === 'workers') return nowMs < record.backoffEndMs ? record.joinDelayMs : 0
-  if (record.kind !== 'partition') return 0
+  if (record.kind === 'workers' && nowMs < record.backoffEndMs)
+    return { backoffMs: record.joinDelayMs, backoffCause: 'crashes' }
+  if (record.kind !== 'partition') return NO_BACKOFF
   const hangs = hangsOf(state, record)
   const forMs = isProbing(state, record)
     ? PROBE_BACKOFF_MS[hangs.length - PROBE_FROM_HANGS]!
     : hangBackoffMs(hangs.length)
   const hangEndMs = Math.max(0, ...hangs.map(({ sinceMs }) => sinceMs + forMs))
-  return Math.min(LIMITS.ttlMsMax, Math.max(nowMs, record.backoffEndMs, hangEndMs) - nowMs)
+  const backoffMs = Math.min(LIMITS.ttlMsMax, Math.max(record.backoffEndMs, hangEndMs) - nowMs)
+  return backoffMs > 0 ? { backoffMs, backoffCause: hangEndMs > record.backoffEndMs ? 'hangs' : 'errors' } : NO_BACKOFF
+}
+
+/** The reply to a Backoff query. */
+export function backoffReplyOf(state: State, name: string, slot: number): BackoffReply {
+  const record = state.outcomes.get(name, slot)
+  if (record === undefined) return { ...NO_BACKOFF, failedToken: 0 }
+  const backoff = backoffOf(state, record)
+  const isWaived = backoff.backoffCause === 'crashes' && isNobodyWorking(state, record)
+  return { ...(isWaived ? NO_BACKOFF : backoff), failedToken: record.failures > 0 ? record.lastFailure!.token : 0 }
 }
 
 /** The `recorded` field of a grant's reply. */
 export function recordedOf(state: State, record: OutcomeRecord): Recorded {
   const { failures, window } = record
-  return { failures, backoffMs: backoffMsOf(state, record), window: window?.id ?? 0, attempt: window?.attempts ?? 0 }
+  return { failures, ...backoffOf(state, record), window: window?.id ?? 0, attempt: window?.attempts ?? 0 }
 }

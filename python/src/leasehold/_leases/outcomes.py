@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from .._runtime.failures import is_from_signal_handler
+from .._transport.older_members import infer_backoff_cause
 
 _IDENTIFIER = re.compile(r"[\w.$-]{1,60}", re.ASCII)
 _CAUSES_MAX = 4  # Libraries wrap the error that has the code.
@@ -111,6 +112,8 @@ class Recorded:
     """The seconds for which a partition must not run."""
     window: int = 0
     attempt: int = 0
+    cause: str = "errors"
+    """Of the backoff, if there is one: "errors", "hangs" or "crashes"."""
 
 
 class OutcomeLog:
@@ -129,7 +132,8 @@ class OutcomeLog:
 
     def note_grant(self, body: dict[str, Any]) -> None:
         if self.recorded is None and (row := body.get("recorded")):
-            self.recorded = Recorded(row["failures"], row["backoffMs"] / 1000, row["window"], row["attempt"])
+            cause = row.get("backoffCause") or infer_backoff_cause(row["failures"], row["backoffMs"])
+            self.recorded = Recorded(row["failures"], row["backoffMs"] / 1000, row["window"], row["attempt"], cause)
 
     def succeeded(self) -> None:
         self._totals = (self._totals[0] + 1, 0, None)

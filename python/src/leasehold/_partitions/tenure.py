@@ -27,7 +27,6 @@ from .._transport.backoff import jitter
 from .._transport.connection_limits import FifoSemaphore
 from ..errors import InvalidArgumentError, LeaseholdError, LeaseLostError
 from ..lease import Grant
-from .backoffs import error_backoff
 from .group import NO_CALL, Group
 from .health import FailedTenure
 from .jobs import Jobs
@@ -104,6 +103,7 @@ class Tenure:
         self._work = Work(self._options.renew_for)
         self._call_began: Literal["under the lease", "after the lease"] | None = None
         self._has_called = False  # The current step has called `setup` or the work.
+        self._inherited = inherited
         self._failures = inherited.failures  # The partition's consecutive failures.
         self._own_failures = 0  # How many of them were in this tenure.
         self._backoff_end: float | None = time.monotonic() + inherited.backoff  # None once it is over.
@@ -276,8 +276,7 @@ class Tenure:
 
     async def _wait_out_backoff(self) -> None:
         """An acquire gets the lowest free partition, so a partition in backoff stays held."""
-        # Only hanging calls make the backoff longer than the failures would. It ends when they return, so poll it.
-        is_polled, is_first = self._backoff > error_backoff(self._failures), True
+        is_polled, is_first = self._inherited.cause == "hangs", True  # Such a backoff ends when the calls return.
         while self._backoff_end is not None and self._may_run:
             own = self._worker.own_backoff(self.partition, bool(self.grant.outcomes and self.grant.outcomes.recorded))
             self._backoff = max(0.0, self._backoff_end - time.monotonic(), own)

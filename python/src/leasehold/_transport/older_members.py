@@ -1,4 +1,4 @@
-"""Reads the wording of older members, which have no field for it. See `protocol/vectors/messages.json`."""
+"""Infers the facts for which older members have no field. `protocol/vectors/messages.json` has their wording."""
 
 from __future__ import annotations
 
@@ -32,3 +32,9 @@ def lacks_allowances(error: LeaseholdError) -> bool:
 
 def lacks_waiting_takes(error: LeaseholdError) -> bool:
     return error.code == "INVALID_ARGUMENT" and "waitMs" in str(error)
+
+
+def infer_backoff_cause(failures: int, backoff_ms: int) -> str:
+    """A member of 0.6.0 sends no cause. Only hanging calls make a backoff longer than that release's after errors."""
+    after_errors_ms = min(30_000, 250 << min(failures - 1, 16)) if failures else 0
+    return "hangs" if backoff_ms > after_errors_ms else "errors"

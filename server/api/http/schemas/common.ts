@@ -3,6 +3,8 @@
  * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
 import {
+  BACKOFF_CAUSE,
+  type BackoffCause,
   BUCKET,
   CLUSTER_EVENT_TYPES,
   type ClusterEventType,
@@ -121,14 +123,24 @@ export const WatchQuery = Exact({ prefix: Prefix, after: After })
 
 export const ClusterId = Type.String({ description: 'Unique ID of the cluster. A restore creates a new one' })
 
+export const OptionalBackoffCause = Type.Optional(
+  Type.Unsafe<BackoffCause | undefined>(OpenEnum(BACKOFF_CAUSE.schema.description as string)),
+)
+
 export const Granted = Type.Object({
   name: Name,
   ...withInt32(omit(responseProperties(GRANTED.fields), 'recorded'), 'ttlMs', 'remainingMs', 'slot', 'slots'),
   clusterId: ClusterId,
   recorded: Type.Optional(
-    Type.Object(withInt32(responseProperties(RECORDED.fields), 'backoffMs', 'attempt'), {
-      description: 'Present if the request has `record`, and the cluster keeps one',
-    }),
+    Type.Object(
+      {
+        ...withInt32(omit(responseProperties(RECORDED.fields), 'backoffCause'), 'backoffMs', 'attempt'),
+        backoffCause: OptionalBackoffCause,
+      },
+      {
+        description: 'Present if the request has `record`, and the cluster keeps one',
+      },
+    ),
   ),
 })
 export const Offered = Type.Object({

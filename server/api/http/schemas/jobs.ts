@@ -1,7 +1,7 @@
 /** The schemas of outcome records: jobs, leaders and partition groups, and what their workers send and read. */
 import { NAME, NEXT, OUTCOME_OPS, PREFIX } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Count, Enum, Exact, Limit, Ms, Name, Nullable, OpenEnum, SmallCount } from './common.js'
+import { Count, Enum, Exact, Limit, Ms, Name, Nullable, OpenEnum, OptionalBackoffCause, SmallCount } from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 import { Int32, withInt32 } from './widths.js'
 
@@ -70,6 +70,7 @@ export const Job = Type.Object({
       lastSuccess: LastSuccess,
       lastError: LastError,
       backoffMs: Int32(Ms('The time until the partition runs again')),
+      backoffCause: OptionalBackoffCause,
       hangingCalls: JobSummary.properties.hangingCalls,
     }),
     { description: 'The slots that have a record, in order' },
@@ -92,6 +93,9 @@ export const JobPage = Type.Object({
 export const JobDeleted = Type.Object(responseProperties(OUTCOME_OPS.jobDelete.reply.fields))
 
 export const BackoffQuery = Exact(requestProperties(omit(OUTCOME_OPS.backoff.fields, 'name')))
-export const Backoff = Type.Object(withInt32(responseProperties(OUTCOME_OPS.backoff.reply.fields), 'backoffMs'))
+export const Backoff = Type.Object({
+  ...withInt32(omit(responseProperties(OUTCOME_OPS.backoff.reply.fields), 'backoffCause'), 'backoffMs'),
+  backoffCause: OptionalBackoffCause,
+})
 export const HangBody = Exact(requestProperties(omit(OUTCOME_OPS.hang.fields, 'name')))
 export const HangReported = Type.Object({})

@@ -74,6 +74,17 @@ t.test('a group is read with its partitions, and deleted', async (t) => {
   t.match((await api('GET', '/v1/leases/outbox')).body, { holderCount: 2 }, 'the lease is still held')
 })
 
+t.test('every backoff has its cause', async (t) => {
+  const { api } = await start(t)
+  const acquire = () => api('PUT', '/v1/leases/g', { holder: 'a', record: 'partition', ttlMs: 600_000 })
+  const { token } = (await acquire()).body
+  await api('POST', '/v1/leases/g/release', { token, runs: 8, failures: 8 })
+  const backoff = { backoffCause: 'errors' }
+  t.match((await acquire()).body, { recorded: backoff })
+  t.match((await api('GET', '/v1/leases/g/backoff?slot=0')).body, backoff)
+  t.match((await api('GET', '/v1/jobs/g')).body, { slots: [backoff] })
+})
+
 t.test('only the read of a whole held lease has its job', async (t) => {
   const { api, outcomes } = await start(t)
   await outcomes.run('nightly', failed('TypeError'))

@@ -1,5 +1,6 @@
 /** The rules that concern a whole partition group: the probe after hanging calls, and when a crash delays no one. */
-import { errorBackoffMs, GRANTED, PLAIN_GRANTED } from '@leasehold/protocol'
+import { readFileSync } from 'node:fs'
+import { GRANTED, PLAIN_GRANTED } from '@leasehold/protocol'
 import t from '#tap'
 import { FAILURE, HOUR_MS, hang, OutcomeFixture, rounds, SUCCESS, TTL_MS } from './fixture.js'
 
@@ -68,8 +69,22 @@ t.test('a group shows the latest failure among its failing partitions', async (t
   t.equal(f.job('g').lastFailure?.slot, 1)
 })
 
-t.test('the backoff after errors doubles up to 30 s', async (t) => {
-  t.strictSame([0, 1, 3, 7, 8, 2 ** 53].map(errorBackoffMs), [0, 250, 1_000, 16_000, 30_000, 30_000])
+t.test('the backoff after errors is the one that released clients expect', async (t) => {
+  const vectors = readFileSync(new URL('../../../../../protocol/vectors/backoffs.json', import.meta.url), 'utf8')
+  for (const { failures, backoffMs } of JSON.parse(vectors).afterErrors) {
+    const f = new OutcomeFixture()
+    f.run('g', partitionOf(1), failures === 0 ? SUCCESS : rounds(failures, failures))
+    t.equal(f.machine.backoff('g', 0).backoffMs, backoffMs, `${failures} failures`)
+  }
+})
+
+t.test('the cause of a backoff is whatever ends last', async (t) => {
+  const { f, owners } = groupWithHangs(2, [0, 1])
+  f.pass(1_000)
+  f.renew('g', owners[0]!, rounds(7, 7))
+  t.has(f.machine.backoff('g', 0), { backoffMs: 29_000, backoffCause: 'hangs' })
+  f.renew('g', owners[0]!, rounds(8, 8))
+  t.has(f.job('g').slots, [{ backoffMs: 30_000, backoffCause: 'errors' }, { backoffCause: 'hangs' }])
 })
 
 t.test('a stored record of an unknown kind is rejected', async (t) => {

@@ -29,7 +29,7 @@ t.test('a success skips every caller until the window ends', async (t) => {
   f.pass(1)
   t.has(poll('b'), { state: 'succeeded', window }, 'a waiter never opens another window')
   const next = grantOf(call('c'))
-  t.strictSame(next.recorded, { failures: 0, backoffMs: 0, window: next.token, attempt: 1 })
+  t.strictSame(next.recorded, { failures: 0, backoffMs: 0, window: next.token, attempt: 1, backoffCause: undefined })
   f.release('j', next.token, FAILURE)
   f.pass(10_000)
   t.has(poll('b'), { state: 'succeeded', window }, 'nor does it join one')
