@@ -6,17 +6,17 @@
  *
  * A worker cannot tell whether it or its partitions are at fault, so it leaves for one **turn**: long enough for others to
  * try them. If the partition fails there too, it returns, and that does not count against it. Otherwise it stays out for a
- * backoff that grows until it does some work, or has stayed for a while.
+ * backoff that grows until it does some work, or has stayed for a while. Its whole time out of the group is a **cooldown**.
  */
 
 import { errorBackoffMs } from '@leasehold/protocol/core'
 import { type FailureCause, TIMEOUT } from '../lease/outcome-log.js'
 
-/** By the number of earlier absences that counted against the worker. */
-const ABSENCE_MS = [0, 15_000, 60_000, 120_000]
+/** By the number of earlier cooldowns that counted against the worker. */
+const COOLDOWN_MS = [0, 15_000, 60_000, 120_000]
 /** The shortest while its calls still hang, since each return would add more. */
-const HANGING_ABSENCE_MS = 60_000
-/** After this long, an earlier absence no longer matters. */
+const HANGING_COOLDOWN_MS = 60_000
+/** After this long, an earlier cooldown no longer matters. */
 const MEMORY_MS = 300_000
 /** A running call looks healthy once it has taken twice as long as the one that failed, and this much longer. */
 const OUTLAST_MS = 2_000
@@ -59,20 +59,20 @@ interface FailedPartition {
   leftMs: number
 }
 
-interface Absence extends FailedTenure {
+interface Cooldown extends FailedTenure {
   readonly sinceMs: number
   turnEndMs: number
 }
 
 /** What a worker that has left knows at one poll. */
-export interface AbsenceFacts {
+export interface CooldownFacts {
   readonly nowMs: number
   /** How long the other workers take to acquire a free partition and run it. */
   readonly turnMs: number
   readonly holdsPartitions: boolean
   readonly hasHangingCalls: boolean
   readonly isGroupEmpty: boolean
-  /** If the latest round of the absence's partition failed, the fencing token under which it ran; otherwise 0. */
+  /** If the latest round of the cooldown's partition failed, the fencing token under which it ran; otherwise 0. */
   readonly failedToken: number
 }
 
@@ -87,15 +87,15 @@ export class Health {
   #stalled: FailedTenure | null = null
   /** By partition, the latest time slice since a round last succeeded in time. */
   readonly #slices = new Map<number, FailedTenure>()
-  #absence: Absence | null = null
+  #cooldown: Cooldown | null = null
   #strikes = 0
   #returnedMs = Number.NEGATIVE_INFINITY
   #busyRounds = 0
   readonly #partitions = new Map<number, FailedPartition>()
 
   /** Null while the worker belongs in the group. */
-  get absence(): FailedTenure | null {
-    return this.#absence
+  get cooldown(): FailedTenure | null {
+    return this.#cooldown
   }
 
   /** The partition's consecutive failures when it last failed here, or 0 if it has succeeded since. */
@@ -150,34 +150,34 @@ export class Health {
     return stalled !== null && kept.every((tenure) => tenure.isIdle || !mayWork(tenure, stalled)) ? stalled : null
   }
 
-  /** Starts an absence. Returns how many in a row are the worker's fault, or 0 if that is unknown. */
+  /** Starts a cooldown. Returns how many in a row are the worker's fault, or 0 if that is unknown. */
   leave(reason: FailedTenure, nowMs: number, turnMs: number): number {
     if (nowMs - this.#returnedMs >= MEMORY_MS) this.#strikes = 0
     for (const partition of this.#partitions.values()) partition.leftMs = nowMs
-    this.#absence = { ...reason, sinceMs: nowMs, turnEndMs: nowMs + this.backoffMs(reason.partition, nowMs) + turnMs }
+    this.#cooldown = { ...reason, sinceMs: nowMs, turnEndMs: nowMs + this.backoffMs(reason.partition, nowMs) + turnMs }
     return this.#strikes > 0 && reason.wasHealthy ? this.#strikes + 1 : 0
   }
 
-  /** Ends the absence if it is time. */
-  poll({ nowMs, turnMs, holdsPartitions, hasHangingCalls, isGroupEmpty, failedToken }: AbsenceFacts): void {
-    const absence = this.#absence
-    if (absence === null) return
-    if (holdsPartitions) absence.turnEndMs = Math.max(absence.turnEndMs, nowMs + turnMs)
-    if (nowMs < absence.turnEndMs && !isGroupEmpty) return
-    if (!isGroupEmpty && failedToken <= absence.token) {
-      const absenceMs = Math.max(
-        ABSENCE_MS[this.#strikes] ?? ABSENCE_MS.at(-1)!,
-        hasHangingCalls ? HANGING_ABSENCE_MS : 0,
+  /** Ends the cooldown if it is time. */
+  poll({ nowMs, turnMs, holdsPartitions, hasHangingCalls, isGroupEmpty, failedToken }: CooldownFacts): void {
+    const cooldown = this.#cooldown
+    if (cooldown === null) return
+    if (holdsPartitions) cooldown.turnEndMs = Math.max(cooldown.turnEndMs, nowMs + turnMs)
+    if (nowMs < cooldown.turnEndMs && !isGroupEmpty) return
+    if (!isGroupEmpty && failedToken <= cooldown.token) {
+      const cooldownMs = Math.max(
+        COOLDOWN_MS[this.#strikes] ?? COOLDOWN_MS.at(-1)!,
+        hasHangingCalls ? HANGING_COOLDOWN_MS : 0,
       )
-      if (nowMs < absence.sinceMs + absenceMs) return
+      if (nowMs < cooldown.sinceMs + cooldownMs) return
       this.#strikes++
     }
-    this.endAbsence(nowMs)
+    this.endCooldown(nowMs)
   }
 
-  endAbsence(nowMs: number): void {
-    if (this.#absence !== null) this.#returnedMs = nowMs
-    this.#absence = null
+  endCooldown(nowMs: number): void {
+    if (this.#cooldown !== null) this.#returnedMs = nowMs
+    this.#cooldown = null
     this.#failed = null
     this.#stalled = null
     this.#slices.clear()

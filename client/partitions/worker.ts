@@ -185,16 +185,16 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
     const { cause } = reason
     this.#endTenures('is being released, because nothing succeeds on its worker')
     await this.#group.leave(times === 0 ? undefined : { cause, times })
-    throw absentError()
+    throw cooldownError()
   }
 
   /** Throws while the worker stays out of the group. */
   async #stayOut(): Promise<void> {
-    const { absence } = this.#health
-    if (absence === null) return
+    const { cooldown } = this.#health
+    if (cooldown === null) return
     const [workers, { failedToken }] = await Promise.all([
       this.#group.workers(),
-      this.#group.backoffOf(absence.partition),
+      this.#group.backoffOf(cooldown.partition),
     ])
     this.#trackHangs()
     this.#health.poll({
@@ -205,7 +205,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       isGroupEmpty: workers.length === 0,
       failedToken,
     })
-    if (this.#health.absence !== null) throw absentError()
+    if (this.#health.cooldown !== null) throw cooldownError()
   }
 
   /**
@@ -243,7 +243,7 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
       // An acquire gets the lowest free partition, so the highest would starve if others were always free.
       if (tenure.isSliced) this.#wakeUp.abort()
       // The call was only slow, as behind a table lock.
-      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) this.#health.endAbsence(this.#nowMs)
+      if (this.#hanging.remove(tenure) && !tenure.lastCallThrew) this.#health.endCooldown(this.#nowMs)
     })
   }
 
@@ -281,5 +281,5 @@ export class PartitionWorker<State> implements Loop, TenureOwner {
   }
 }
 
-const absentError = (): LeaseholdError =>
+const cooldownError = (): LeaseholdError =>
   standbyError('nothing succeeds on it, so it has left the group to let others try, and returns after a backoff')

@@ -82,7 +82,7 @@ class Failures(FailureCase):
         healthy = self.start(count=2)
         for work, options in (refuse, {}), (async_refuse, {}), (refuse, {"setup": refuse}):
             until(lambda: len(healthy.owned) == 2)
-            with mock.patch("leasehold._partitions.health._ABSENCE", (600,)):
+            with mock.patch("leasehold._partitions.health._COOLDOWN", (600,)):
                 broken = self.start(work, count=2, **options)
                 broken.reported("has left the group")
                 until(lambda: len(healthy.owned) == 2)
@@ -126,7 +126,7 @@ class Failures(FailureCase):
             real(log, {"recorded": {"window": 0, "attempt": 0, **recorded}})
 
         self.enter(mock.patch.object(OutcomeLog, "note_grant", note_grant))
-        for recorded, hangs in (  # noqa: B007
+        for recorded, hangs in (
             ({"failures": 1, "backoffMs": 500, "backoffCause": "errors"}, 0),
             ({"failures": 8, "backoffMs": 30_000, "backoffCause": "hangs"}, 1),
             ({"failures": 8, "backoffMs": 600_000}, 1),
@@ -164,7 +164,7 @@ class Failures(FailureCase):
         until(lambda: leases)
         healthy = self.start(count=1)
         until(lambda: self.held() == [1, 2])
-        with mock.patch("leasehold._partitions.health._ABSENCE", (600,)):
+        with mock.patch("leasehold._partitions.health._COOLDOWN", (600,)):
             expire(leases[0])
             hung.reported("has left the group")
             until(lambda: healthy.owned)
@@ -268,7 +268,7 @@ class TimeSlices(PartitionCase):
             return "again"
 
         reads = self.enter(mock.patch.object(Group, "workers", autospec=True, side_effect=Group.workers))
-        self.enter(mock.patch("leasehold._partitions.health._ABSENCE", (600,)))
+        self.enter(mock.patch("leasehold._partitions.health._COOLDOWN", (600,)))
         worker = self.overrun(after_two_polls)
         worker.reported("has left the group")
         until(lambda: self.standby.owned)
@@ -284,7 +284,7 @@ class TimeSlices(PartitionCase):
             expire(self.lease)
             until(lambda: self.held() == [1, 1])
 
-        self.enter(mock.patch("leasehold._partitions.health._ABSENCE", (600,)))
+        self.enter(mock.patch("leasehold._partitions.health._COOLDOWN", (600,)))
         self.enter(mock.patch("leasehold._leases.watch.log"))
         for end in lambda: None, refuse, lose, hang:
             self.name += "x"
@@ -354,28 +354,28 @@ class Rules(unittest.TestCase):
             self.assertEqual([infer_backoff_cause(failures, one) for one in (ms, ms + 1)], ["errors", "hangs"])
         self.assertEqual([hang_backoff(count) for count in range(7)], [0, 0, 0, 300, 3600, math.inf, math.inf])
 
-    def absence(self, health, **facts):
+    def cooldown(self, health, **facts):
         """How many seconds it lasts, with a backoff of 1 s and a turn of 2 s, and the failures that it reports."""
         health.failed(self.FAILED, now=0)
         _, times = health.leave(health.reason_to_leave([]), now=0, turn=2)
         usual = {"holds_partitions": False, "has_hanging_calls": False, "is_group_empty": False, "failed_token": 0}
         for now in range(1000):
             health.poll(now, turn=2, **{**usual, **facts})
-            if health.absence is None:
+            if health.cooldown is None:
                 return now, times
         return None
 
-    def test_an_absence_grows_until_a_round_succeeds(self):
+    def test_a_cooldown_grows_until_a_round_succeeds(self):
         health = Health()
-        self.assertEqual([self.absence(health) for _ in range(5)], [(3, 0), (15, 2), (60, 3), (120, 4), (120, 5)])
+        self.assertEqual([self.cooldown(health) for _ in range(5)], [(3, 0), (15, 2), (60, 3), (120, 4), (120, 5)])
         health.succeeded(1, is_busy=True)
-        self.assertEqual(self.absence(health), (3, 0))
-        self.assertEqual(self.absence(Health(), has_hanging_calls=True), (60, 0))
+        self.assertEqual(self.cooldown(health), (3, 0))
+        self.assertEqual(self.cooldown(Health(), has_hanging_calls=True), (60, 0))
 
-    def test_an_absence_does_not_count_if_others_fail_too_or_nobody_works(self):
+    def test_a_cooldown_does_not_count_if_others_fail_too_or_nobody_works(self):
         health = Health()
-        self.assertEqual([self.absence(health, failed_token=8) for _ in range(3)], [(3, 0)] * 3)
-        self.assertEqual([self.absence(health, is_group_empty=True) for _ in range(3)], [(0, 0)] * 3)
+        self.assertEqual([self.cooldown(health, failed_token=8) for _ in range(3)], [(3, 0)] * 3)
+        self.assertEqual([self.cooldown(health, is_group_empty=True) for _ in range(3)], [(0, 0)] * 3)
 
     def test_idle_rounds_keep_a_worker_in_the_group_only_until_a_second_failed_tenure(self):
         idle = [SimpleNamespace(partition=1, failing=False, is_idle=True, call_seconds=0)]

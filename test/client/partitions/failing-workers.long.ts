@@ -17,7 +17,7 @@ testFleet('an idle partition does not keep a broken worker in the group', async 
     for (const [partition, atMs] of ranMs) if (!isEmpty(partition)) longestMs = Math.max(longestMs, nowMs() - atMs)
   }
   t.ok(longestMs < 20_000, `a partition waited for ${longestMs} ms`)
-  t.ok(fleet.workers[1]!.errors.length < 300, 'its absences grow')
+  t.ok(fleet.workers[1]!.errors.length < 300, 'its cooldowns grow')
 })
 
 testFleet('a poison row does not move the partitions of a busy worker', async (t, fleet, cluster) => {

@@ -194,13 +194,13 @@ for (let slowMs = 2_100; slowMs <= 5_100; slowMs += 200) {
   })
 }
 
-for (const [causes, absentMs] of [
+for (const [causes, cooldownMs] of [
   [['pause'], 0],
   [['timeout'], 0],
   [['timeout', 'pause'], 15_000],
   [['timeout', 'timeout', 'timeout'], 60_000],
 ] as const) {
-  testFleet(`a worker stays out for ${absentMs} ms after: ${causes.join(', ')}`, async (t, fleet, cluster) => {
+  testFleet(`a worker stays out for ${cooldownMs} ms after: ${causes.join(', ')}`, async (t, fleet, cluster) => {
     const options = { count: 2, ttl: '2s', renewFor: '2s' } as const
     const next: string[] = []
     await fleet.start(1, options, async (_partition, _lease, signal) => {
@@ -212,7 +212,7 @@ for (const [causes, absentMs] of [
     await fleet.start(1, options)
     next.push(...causes)
     while (next.length > 0) await cluster.advance(100)
-    await cluster.advance(Math.max(absentMs, 3_500))
+    await cluster.advance(Math.max(cooldownMs, 3_500))
     t.equal(fleet.shares[0], 0)
     await cluster.advance(6_000)
     t.strictSame(fleet.shares, [1, 1])

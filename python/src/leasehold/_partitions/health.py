@@ -18,9 +18,9 @@ from typing import Protocol
 from .._leases.outcomes import TIMEOUT, Cause, Recorded
 from .backoffs import error_backoff
 
-_ABSENCE = (0.0, 15.0, 60.0, 120.0)  # By the number of earlier absences that counted against the worker.
-_HANGING_ABSENCE = 60.0  # The shortest while its calls still hang, since each return would add more.
-_MEMORY = 300.0  # After this long, an earlier absence no longer matters.
+_COOLDOWN = (0.0, 15.0, 60.0, 120.0)  # By the number of earlier cooldowns that counted against the worker.
+_HANGING_COOLDOWN = 60.0  # The shortest while its calls still hang, since each return would add more.
+_MEMORY = 300.0  # After this long, an earlier cooldown no longer matters.
 _OUTLAST = 2.0  # A running call looks healthy once it has taken twice as long as the failed one, and this much more.
 
 
@@ -67,7 +67,9 @@ class _FailedPartition:
 
 
 @dataclass
-class Absence:
+class Cooldown:
+    """The time for which a worker on which nothing succeeds stays out of its group."""
+
     tenure: FailedTenure
     since: float
     turn_end: float
@@ -80,7 +82,7 @@ def _may_work(tenure: KeptTenure, failed: FailedTenure) -> bool:
 
 class Health:
     def __init__(self) -> None:
-        self.absence: Absence | None = None
+        self.cooldown: Cooldown | None = None
         """None while the worker belongs in the group."""
         self._failed: FailedTenure | None = None  # The latest since a round last succeeded.
         # A second failed tenure of one partition, with no busy round on this worker since the first.
@@ -135,12 +137,12 @@ class Health:
         return stalled if stalled and all(one.is_idle or not _may_work(one, stalled) for one in kept) else None
 
     def leave(self, reason: FailedTenure, now: float, turn: float) -> tuple[Cause, int]:
-        """Starts an absence. Returns its cause, and how many in a row are the worker's fault, or 0 if unknown."""
+        """Starts a cooldown. Returns its cause, and how many in a row are the worker's fault, or 0 if unknown."""
         if now - self._returned_at >= _MEMORY:
             self._strikes = 0
         for partition in self._partitions.values():
             partition.left_at = now
-        self.absence = Absence(reason, now, now + self.own_record(reason.partition, now).backoff + turn)
+        self.cooldown = Cooldown(reason, now, now + self.own_record(reason.partition, now).backoff + turn)
         return reason.cause, self._strikes + 1 if self._strikes > 0 and reason.was_healthy else 0
 
     def poll(
@@ -153,27 +155,29 @@ class Health:
         is_group_empty: bool,
         failed_token: int,
     ) -> None:
-        """Ends the absence if it is time.
+        """Ends the cooldown if it is time.
 
         Args:
             turn: How long the other workers take to acquire a free partition and run it.
-            failed_token: If the latest round of the absence's partition failed, its fencing token; otherwise 0.
+            failed_token: If the latest round of the cooldown's partition failed, its fencing token; otherwise 0.
         """
-        if (absence := self.absence) is None:
+        if (cooldown := self.cooldown) is None:
             return
         if holds_partitions:
-            absence.turn_end = max(absence.turn_end, now + turn)
-        if now < absence.turn_end and not is_group_empty:
+            cooldown.turn_end = max(cooldown.turn_end, now + turn)
+        if now < cooldown.turn_end and not is_group_empty:
             return
-        if not is_group_empty and failed_token <= absence.tenure.token:
-            length = max(_ABSENCE[min(self._strikes, len(_ABSENCE) - 1)], _HANGING_ABSENCE if has_hanging_calls else 0)
-            if now < absence.since + length:
+        if not is_group_empty and failed_token <= cooldown.tenure.token:
+            length = max(
+                _COOLDOWN[min(self._strikes, len(_COOLDOWN) - 1)], _HANGING_COOLDOWN if has_hanging_calls else 0
+            )
+            if now < cooldown.since + length:
                 return
             self._strikes += 1
-        self.end_absence(now)
+        self.end_cooldown(now)
 
-    def end_absence(self, now: float) -> None:
-        if self.absence is not None:
+    def end_cooldown(self, now: float) -> None:
+        if self.cooldown is not None:
             self._returned_at = now
-        self.absence = self._failed = self._stalled = None
+        self.cooldown = self._failed = self._stalled = None
         self._slices.clear()

@@ -36,7 +36,7 @@ _RECOVERED = 300.0  # Once a tenure has worked for this long, the partition's ea
 _TURN_POLLS = 3  # A turn, and the report of a hanging call, last at least this many of the longest intervals of polls.
 _HANG_TTL_MAX = 86400.0
 _TICK = 0.05  # `stop` is polled: `Event.wait` takes a lock, on which a signal handler's `set` would deadlock.
-_ABSENT = "nothing succeeds on it, so it has left the group to let others try, and returns after a backoff"
+_IN_COOLDOWN = "nothing succeeds on it, so it has left the group to let others try, and returns after a backoff"
 
 
 async def partitions(transport: Transport, options: Options) -> None:
@@ -261,7 +261,7 @@ class Worker:
         if reason is not None:
             self._end_tenures()
             await self.group.leave(*reason)
-            raise standby_error(_ABSENT)
+            raise standby_error(_IN_COOLDOWN)
         wanted = share_of(workers, token) - len(kept)
         if wanted < 0:
             self._shed(kept, -wanted)
@@ -289,10 +289,10 @@ class Worker:
 
     async def _stay_out(self) -> None:
         """Raises while the worker stays out of the group."""
-        if (absence := self._health.absence) is None:
+        if (cooldown := self._health.cooldown) is None:
             return
         workers = await self.group.workers()
-        backoff = await self.group.backoff_of(absence.tenure.partition)
+        backoff = await self.group.backoff_of(cooldown.tenure.partition)
         with lock():
             self._track_hangs()
             self._health.poll(
@@ -303,8 +303,8 @@ class Worker:
                 is_group_empty=not workers,
                 failed_token=backoff.failed_token,
             )
-            if self._health.absence is not None:
-                raise standby_error(_ABSENT)
+            if self._health.cooldown is not None:
+                raise standby_error(_IN_COOLDOWN)
 
     def _shed(self, kept: list[Tenure], excess: int) -> None:
         """Prefers tenures that are ending anyway, then partitions that have failed here, then those that can move at
@@ -358,7 +358,7 @@ class Worker:
                 and self._hanging.remove(tenure.partition, tenure.grant.token)
                 and tenure.last_call_returned
             ):
-                self._health.end_absence(time.monotonic())  # The call was only slow, as behind a table lock.
+                self._health.end_cooldown(time.monotonic())  # The call was only slow, as behind a table lock.
 
     def _unfinished(self) -> list[Tenure]:
         with lock():

@@ -19,7 +19,7 @@ const RECOVERY_MS = 8_000
 /** The longest backoff of work that has thrown. */
 const BACKOFF_MS_MAX = 30_000
 /** How long a worker whose work failed in those 40 s stays out of the group. It covers a backoff, and the wait after a crash. */
-const ABSENCE_MS_MAX = 60_000
+const COOLDOWN_MS_MAX = 60_000
 
 const WORKER_FAULTS = [
   'joins',
@@ -177,7 +177,7 @@ async function injectClusterFaults(
 async function expectRecovery(fleet: Fleet): Promise<void> {
   const { scheduler } = fleet.cluster
   await scheduler.sleep(RECOVERY_MS + fleet.release.ttlMs)
-  await fleet.expectBalance(ABSENCE_MS_MAX, 'the faults')
+  await fleet.expectBalance(COOLDOWN_MS_MAX, 'the faults')
   const quietMs = scheduler.nowMs
   await fleet.expectMoves(0, 'a quiet period', async () => {
     await scheduler.sleep(fleet.release.ttlMs + REBALANCE_MS)
