@@ -16,6 +16,8 @@ export const JOBS_MAX = 4
 
 /** The soak's tests that run in virtual time, and so may overlap. */
 export const VIRTUAL = ['system/simulation/', 'server/machine/']
+/** The tests that download packages. */
+export const DOWNLOADING = ['packaging/']
 /** These start first, in this order, so that a run does not end with one long job on an idle machine. */
 export const SLOWEST = [
   'server/cli/cluster/',

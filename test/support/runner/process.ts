@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { isUnder, kindOf } from './files.js'
-import type { Job } from './plan.js'
+import { DOWNLOADING, type Job } from './plan.js'
 import type { Output } from './tally.js'
 
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
@@ -25,7 +25,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
 export async function runJob({ files }: Job, env: NodeJS.ProcessEnv, nodeFlags: readonly string[]): Promise<Output> {
   const timeoutMs = TIMEOUT_MINUTES[kindOf(files[0]!)!] * 60_000
   // Extra certificates delay the start of every Node.js process. Only the tests that download packages need them.
-  const NODE_EXTRA_CA_CERTS = isUnder(files[0]!, ['install/']) ? process.env.NODE_EXTRA_CA_CERTS : undefined
+  const NODE_EXTRA_CA_CERTS = isUnder(files[0]!, DOWNLOADING) ? process.env.NODE_EXTRA_CA_CERTS : undefined
   const child = spawn(process.execPath, [...NODE_FLAGS, ...nodeFlags, LOAD, ...files], {
     env: { ...process.env, NODE_EXTRA_CA_CERTS, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -8,7 +8,7 @@ import t, { type Test } from '#tap'
 import { scratch } from '../process.js'
 import { compiled, isSeeded, isUnder, select, testFiles } from './files.js'
 import { PARTS, partOf, selectParts } from './parts.js'
-import { JOBS_MAX, plan, SLOWEST, schedule, UNSHARED, VIRTUAL } from './plan.js'
+import { DOWNLOADING, JOBS_MAX, plan, SLOWEST, schedule, UNSHARED, VIRTUAL } from './plan.js'
 
 const ALL = testFiles()
 const GATE = select(ALL, [], ['test', 'long'])
@@ -32,7 +32,7 @@ t.test('every file is in the gate or in the soak, and every prefix applies to a 
   )
   const unused = (prefixes: string[], files: string[]) =>
     prefixes.filter((prefix) => !files.some((file) => isUnder(file, [prefix])))
-  t.same(unused([...VIRTUAL, ...SLOWEST, ...UNSHARED], select(ALL, [], ['long', 'soak'])), [])
+  t.same(unused([...VIRTUAL, ...DOWNLOADING, ...SLOWEST, ...UNSHARED], select(ALL, [], ['long', 'soak'])), [])
   t.same(unused(Object.values(PARTS).flat(), select(ALL, [], ['soak'])), [])
 })
 
