@@ -186,6 +186,3 @@ export type LossReason =
   | 'unknown'
   | 'suspended'
   | 'unreachable'
-
-/** The detail of OVERLOADED for a take or a draw that reached its own deadline. Clients compare it, so it must not change. */
-export const TAKE_TIMED_OUT = 'the deadline passed while the request waited for tokens; nothing was taken'

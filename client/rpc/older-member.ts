@@ -59,7 +59,9 @@ export function explainUnmet({ unmet }: Call, error: LeaseholdError): LeaseholdE
   if (unmet === null || error.code !== 'INVALID_ARGUMENT') return error
   const release = FIRST_RELEASES[unmet.revision]
   const detail = `the member does not support ${unmet.feature}; upgrade every member to ${release} or later`
-  return new LeaseholdError('UPGRADE_PENDING', detail, { executed: error.executed, cause: error })
+  // Only then is the error a member's reply.
+  const wasSent = unmet.revision <= CONTROLS_REVISION
+  return new LeaseholdError('UPGRADE_PENDING', detail, { executed: error.executed, ...(wasSent && { cause: error }) })
 }
 
 /** A member of 0.6.0 sends no cause with a backoff. Only hanging calls make it longer than that release's after errors. */

@@ -17,11 +17,11 @@ import {
   OK,
   OP,
   QUEUED,
-  TAKE_TIMED_OUT,
   type WireReply,
 } from '@leasehold/protocol/core'
 import { closedError, LeaseholdError, overloadedError } from '../errors.js'
 import type { StatsRecorder } from '../stats/recorder.js'
+import { timedOutInOlderMember } from '../transport/older-members.js'
 import { BACKOFF_BASE_MS } from '../util/backoff.js'
 import { AdaptiveThrottle, effectiveCriticality } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
@@ -366,7 +366,7 @@ export class PendingCalls implements CallTable {
     const failure = FAILURE.decode(fields)
     const detail = typeof failure.detail === 'string' ? failure.detail : ''
     // The member has noticed the timeout first. That also happens without a quorum, so it is no sign of overload.
-    const code = detail === TAKE_TIMED_OUT ? 'UNREACHABLE' : replied
+    const code = (failure.timedOut ?? timedOutInOlderMember(detail)) ? 'UNREACHABLE' : replied
     const retryAfterMs = typeof failure.retryAfterMs === 'number' && failure.retryAfterMs > 0 ? failure.retryAfterMs : 0
     const nowMs = this.#deps.clocks.monotonicMs()
     call.rejection = { ...failure, code, detail, retryAfterMs }

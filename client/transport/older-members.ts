@@ -5,3 +5,7 @@ export function missingInOlderMember(detail: string): string | null {
   if (detail.startsWith('access is on')) return 'credential'
   return detail.includes('requires a WebSocket upgrade') ? 'webSocketUpgrade' : null
 }
+
+/** The `timedOut` of a session's error reply that has none. */
+export const timedOutInOlderMember = (detail: string): boolean =>
+  detail === 'the deadline passed while the request waited for tokens; nothing was taken'

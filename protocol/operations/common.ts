@@ -1,6 +1,6 @@
 /** The fields and replies that operations of several kinds share. */
 import type { Groups } from '../access/groups.js'
-import { optional, reply, value } from '../codec/reply.js'
+import { optional, reply, skippable, value } from '../codec/reply.js'
 import type { LossReason } from '../errors.js'
 import { GROUP_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
@@ -40,8 +40,10 @@ export const RETRY_AFTER_MS = natural('When to retry; 0 if there is no hint')
 export const FAILURE = reply({
   detail: DETAIL,
   retryAfterMs: RETRY_AFTER_MS,
-  cost: optional(value<number>()),
-  most: optional(value<number>()),
+  cost: skippable(value<number>()),
+  most: skippable(value<number>()),
+  /** With OVERLOADED: a take or a draw has reached its own deadline. Members before 0.7.0 omit it. */
+  timedOut: optional(value<true>()),
 })
 
 /** Code LEASE_LOST. */

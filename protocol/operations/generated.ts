@@ -191,9 +191,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.deleted],
     toObject: (v) => ({ deleted: v[0] }),
   },
-  'detail retryAfterMs cost most': {
-    toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most],
-    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], cost: v[2], most: v[3] }),
+  'detail retryAfterMs cost most timedOut': {
+    toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most, o.timedOut],
+    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], cost: v[2], most: v[3], timedOut: v[4] }),
   },
   'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs limits usage whenUnavailable': {
     toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs, o.limits, o.usage, o.whenUnavailable],

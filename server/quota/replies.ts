@@ -2,7 +2,7 @@
  * Sends the replies to quota requests, and the decisions of takes. One that is given during the request's own call is
  * flushed by the caller. Later ones must be given inside `batch`, which flushes each recipient once.
  */
-import { ERRORS, type ErrorCode, FAILURE, OK, QUOTA_OPS, TAKE_TIMED_OUT } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, FAILURE, OK, QUOTA_OPS } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
 import type { Recipient } from '../replica/index.js'
 import type { AdjustmentResult } from './keyed/messages.js'
@@ -23,6 +23,7 @@ export interface Rejection {
   readonly message: string
   /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
   readonly tooLarge?: { readonly cost: number; readonly most: number }
+  readonly timedOut?: true
 }
 
 const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, message: `${reason}; nothing was taken` })
@@ -35,7 +36,10 @@ export const WAITING_BUDGET_USED = notTaken(
   'LIMIT_REACHED',
   'the memory budget for waiting takes is used up, on this member or its leader: retry later, or give every member a larger heap (--max-old-space-size)',
 )
-export const DEADLINE_PASSED: Rejection = { code: 'OVERLOADED', message: TAKE_TIMED_OUT }
+export const DEADLINE_PASSED: Rejection = {
+  ...notTaken('OVERLOADED', 'the deadline passed while the request waited for tokens'),
+  timedOut: true,
+}
 export const LEADER_UNAVAILABLE = notTaken('NO_QUORUM', 'cannot check the quota because the leader is unavailable')
 export const TOO_MANY_ALLOTMENTS = notTaken(
   'LIMIT_REACHED',
@@ -93,9 +97,13 @@ export class QuotaReplies {
     return Math.ceil(retryAfterMs + this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio))
   }
 
-  failure({ code, message, tooLarge }: Rejection): Failure {
+  failure({ code, message, tooLarge, timedOut }: Rejection): Failure {
     const retryAfterMs = ERRORS[code].retryable ? Math.ceil(L.cycleMsMax * (0.5 + this.#random.next())) : 0
-    return { outcome: 'failed', code, reply: { detail: message, retryAfterMs, ...tooLarge } }
+    return {
+      outcome: 'failed',
+      code,
+      reply: { detail: message, retryAfterMs, ...tooLarge, ...(timedOut && { timedOut }) },
+    }
   }
 
   reject(target: ReplyTarget, rejection: Rejection): void {

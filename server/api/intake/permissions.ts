@@ -37,7 +37,7 @@ export function authorizeCommand(auth: AuthContext, command: ClientCommand, stat
   if (state.format >= RIGHTS_FORMAT) return
   const after = command.op === OP.quotaSet ? command.spec : null
   const missing = missingQuotaRight(auth.rights, (name) => state.quotaSpec(name), command.name, after)
-  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${auth.principal} ${missing}`)
+  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${auth.principal} ${missing}`, { missing: 'permission' })
 }
 
 /** Adds the caller's groups to a command whose permissions the state machine evaluates. */

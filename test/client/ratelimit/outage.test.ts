@@ -5,7 +5,7 @@ import { type Client, LeaseholdError, type QuotaSpecInput } from '@leasehold/cli
 import { responseTo } from '@leasehold/client/internals'
 import { type FetchRateLimitOptions, type Limiter, rateLimitFetch } from '@leasehold/client/ratelimit'
 import type { TestTime } from '@leasehold/client/testing'
-import { ERRORS, type ErrorCode, EXCEEDED, OK, TAKE_TIMED_OUT, TAKEN, type Taken } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, EXCEEDED, FAILURE, OK, TAKEN, type Taken } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { type MemoryCluster, pause, startServing } from '../../support/memory-cluster.js'
 import { captureWarnings } from '../support/assertions.js'
@@ -404,8 +404,13 @@ t.test('an overload or a bad credential is not inherited, even behind a timeout 
 
 t.test('a timeout that the member notices first is still an outage', async (t) => {
   const { world, get } = await scripted()
-  world.answer = () => error('OVERLOADED', TAKE_TIMED_OUT, 300)
+  const current = FAILURE.encode({ detail: 'reworded', retryAfterMs: 300, timedOut: true })
+  world.answer = () => [ERRORS.OVERLOADED.wire, ...current]
   t.equal((await get()).status, 200)
+  const older = await scripted()
+  const detail = 'the deadline passed while the request waited for tokens; nothing was taken'
+  older.world.answer = () => error('OVERLOADED', detail, 300)
+  t.equal((await older.get()).status, 200)
 })
 
 t.test("a quota that overrules whenUnavailable: 'deny' causes a warning", async (t) => {

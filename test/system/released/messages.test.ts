@@ -8,6 +8,7 @@ import { checkReadiness } from '#server/api/http/routes/health.js'
 import { memberLacks, missingOf } from '#server/cli/api/older-members.js'
 import { problemError } from '#server/cli/api/problem.js'
 import { StartupResponder } from '#server/member/startup-responder.js'
+import { DEADLINE_PASSED } from '#server/quota/replies.js'
 import t, { type Test } from '#tap'
 import { httpOf, memoryReplica, serve } from '../../support/member.js'
 import { startServing } from '../../support/memory-cluster.js'
@@ -48,6 +49,7 @@ t.test('a member rejects requests with these texts and fields', async (t) => {
   await send('PUT', 'quotas/api', { bandwidths: [{ tokens: 10, perMs: 1_000 }] })
   isSent(t, 'costTooLarge', await send('POST', 'quotas/api/take', { cost: 11 }))
   isSent(t, 'unknownField', await send('POST', 'quotas/api/take', { novel: 1 }))
+  isSent(t, 'takeTimedOut', { ...DEADLINE_PASSED, detail: DEADLINE_PASSED.message })
   const sequence = `${'a'.repeat(16)}:1:1`
   const acquire = (headers: object) => send('PUT', 'leases/a', { holder: 'h', ttlMs: 5_000 }, headers)
   isSent(t, 'sequenceRemoved', await acquire({ 'idempotency-key': `sequence ${sequence}` }))
@@ -57,6 +59,11 @@ t.test('a member rejects requests with these texts and fields', async (t) => {
   isSent(t, 'alreadyEnabled', await send('POST', 'access/init', {}, admin))
   const { key } = await send('POST', 'access/keys', { principal: 'guest' }, admin)
   isSent(t, 'noPermission', await send('POST', 'access/init', {}, { authorization: `Bearer ${key}` }))
+  for (const [path, body] of [
+    ['quotas/take', { items: [{ quota: 'api' }] }],
+    ['quotas/api/keys/a/reset', {}],
+  ] as const)
+    t.match(await send('POST', path, body, { authorization: `Bearer ${key}` }), MESSAGES.noPermission!.facts, path)
 })
 
 t.test('a member that cannot serve sends these texts and fields', async (t) => {

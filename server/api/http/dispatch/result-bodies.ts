@@ -109,8 +109,12 @@ export function resultBody(context: Context, command: CommandOf<ResultOp>, { cod
 /** For a failure whose fields are the usual detail and retry delay. */
 export function failureOf({ code, fields }: Reply): Rejection {
   const { detail, retryAfterMs, cost, most } = FAILURE.decode(fields)
-  const extra = cost === undefined || most === undefined ? {} : { cost, costMax: most }
-  return { code: errorOfWire(code), detail, extra, retryAfterMs }
+  const error = errorOfWire(code)
+  const extra = {
+    ...(cost !== undefined && most !== undefined && { cost, costMax: most }),
+    ...(error === 'FORBIDDEN' && ({ missing: 'permission' } as const)),
+  }
+  return { code: error, detail, extra, retryAfterMs }
 }
 
 export function rejectionOf(command: Operation, reply: Reply): Rejection {

@@ -1,6 +1,6 @@
 /** The rules that concern a whole partition group: the probe after hanging calls, and when a crash delays no one. */
 import { readFileSync } from 'node:fs'
-import { GRANTED, PLAIN_GRANTED } from '@leasehold/protocol'
+import { errorBackoffMs, GRANTED, PLAIN_GRANTED } from '@leasehold/protocol'
 import t from '#tap'
 import { FAILURE, HOUR_MS, hang, OutcomeFixture, rounds, SUCCESS, TTL_MS } from './fixture.js'
 
@@ -74,7 +74,11 @@ t.test('the backoff after errors is the one that released clients expect', async
   for (const { failures, backoffMs } of JSON.parse(vectors).afterErrors) {
     const f = new OutcomeFixture()
     f.run('g', partitionOf(1), failures === 0 ? SUCCESS : rounds(failures, failures))
-    t.equal(f.machine.backoff('g', 0).backoffMs, backoffMs, `${failures} failures`)
+    t.same(
+      [f.machine.backoff('g', 0).backoffMs, errorBackoffMs(failures)],
+      [backoffMs, backoffMs],
+      `${failures} failures`,
+    )
   }
 })
 
