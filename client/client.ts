@@ -569,9 +569,9 @@ function assembleWithStreams(setup: Setup): ClientCore {
  * await client.close()
  * ```
  */
-export const createClient: ClientFactory<Client> = (
+export const createClient: ClientFactory<Client> = function createClient(
   options: CreateClientOptions = {},
   environment = systemEnvironment,
-) => {
+) {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

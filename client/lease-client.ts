@@ -319,7 +319,8 @@ export class LeaseClient implements AsyncDisposable {
 
 /**
  * `Parameters` describes the last signature, from which programs derive types with required `endpoints`. They are declared as
- * a method, so that a wrapper with those parameters still has this type.
+ * a method, so that a wrapper with those parameters still has this type. The factories are not arrow functions, because
+ * JavaScript programs may call them with `new`.
  */
 export type ClientFactory<Created> = {
   create(options?: CreateClientOptions, environment?: Environment): Created
@@ -342,9 +343,9 @@ export type ClientFactory<Created> = {
  * await client.close()
  * ```
  */
-export const createLeaseClient: ClientFactory<LeaseClient> = (
+export const createLeaseClient: ClientFactory<LeaseClient> = function createLeaseClient(
   options: CreateClientOptions = {},
   environment = systemEnvironment,
-) => {
+) {
   return new LeaseClient(assemble(prepare(options, environment)))
 }
