@@ -7,6 +7,7 @@ import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { inProcess, leasehold, startLeasehold } from '../../../../support/process.js'
 import { ProcessCluster } from '../../../../support/process-cluster.js'
+import { waitFor } from '../../../../support/until.js'
 import { enableAuth, etcdctl, loginAs, MIB, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 const AS_ROOT = ['--user', 'root:root']
@@ -136,6 +137,10 @@ t.test('a dry run', WITH_ETCD, async (t) => {
   await dryRun(small, {}, /etcd has room/)
   for (let at = 0; at < 300; at++)
     await inProcess(['lease', 'acquire', `large-${at}`, '--ttl', '1h', '--meta', 'x'.repeat(1_000), ...url])
+  await waitFor('the metrics, which lag by up to a second, include the large leases', async () => {
+    const metrics = await (await fetch(`${cluster.url('n1')}/metrics`)).text()
+    return Number(/^leasehold_state_bytes (\S+)$/m.exec(metrics)?.[1]) >= 300 * 1_000
+  })
   await dryRun(small, { space: 'FAILED' }, /snapshots of the state need/)
 
   await cluster.kill('n1', 'SIGTERM')
