@@ -8,6 +8,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   properties: ['server/machine/'],
   sweeps: [],
   chaos: ['system/chaos/'],
+  conformance: ['system/conformance/'],
   durability: ['system/kill/', 'server/storage/', 'server/cli/cluster/damage'],
   etcd: ['server/log/etcd/'],
   pods: ['deploy/pods'],

@@ -1,0 +1,54 @@
+/** The events that affect a whole cluster, and so every case that uses it. */
+import type { ProcessCluster } from '../../../support/process-cluster.js'
+import type { FaultProxy } from './fault-proxy.js'
+import type { ClusterEvent } from './scenario.js'
+
+export interface Testbed {
+  readonly cluster: ProcessCluster
+  readonly members: readonly string[]
+  /** The leader at the start. */
+  readonly leader: string
+  readonly proxies: Set<FaultProxy>
+}
+
+interface Steps {
+  readonly members: readonly string[]
+  begin(testbed: Testbed): Promise<void>
+  end(testbed: Testbed): Promise<void>
+}
+
+async function stop({ cluster, proxies }: Testbed, members: readonly string[], signal: NodeJS.Signals): Promise<void> {
+  await Promise.all(members.map((member) => cluster.kill(member, signal)))
+  for (const proxy of proxies) for (const member of members) proxy.refuse(member)
+}
+
+async function startStopped({ cluster, members, proxies }: Testbed): Promise<void> {
+  const restart = async (member: string) => {
+    await cluster.start(member).waitForOutput('"event":"serving"')
+    await Promise.all([...proxies].map((proxy) => proxy.accept(member)))
+  }
+  await Promise.all(members.filter((member) => !cluster.running.has(member)).map(restart))
+}
+
+const followersOf = ({ members, leader }: Testbed): string[] => members.filter((member) => member !== leader)
+
+export const STEPS: Readonly<Record<ClusterEvent, Steps>> = {
+  /** The only server stops gracefully. */
+  restart: {
+    members: ['n1'],
+    begin: (testbed) => stop(testbed, testbed.members, 'SIGTERM'),
+    end: startStopped,
+  },
+  /** The leader of three stops responding, and keeps its connections. The others elect a new one. */
+  frozenMember: {
+    members: ['n1', 'n2', 'n3'],
+    begin: async ({ cluster, leader }) => void cluster.process(leader).child.kill('SIGSTOP'),
+    end: async ({ cluster, leader }) => void cluster.process(leader).child.kill('SIGCONT'),
+  },
+  /** Both followers are killed. The leader keeps responding. */
+  lostQuorum: {
+    members: ['n1', 'n2', 'n3'],
+    begin: (testbed) => stop(testbed, followersOf(testbed), 'SIGKILL'),
+    end: startStopped,
+  },
+}

@@ -1,0 +1,59 @@
+/** A driver's program. It exchanges JSON lines with the test, and its standard error is the entry point's log. */
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import { waitFor } from '../../../support/until.js'
+import { killAtExit } from '../../chaos/exit-hooks.js'
+import type { Case } from './case.js'
+
+const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url))
+
+export class DriverProcess<Message> {
+  readonly child: ChildProcessWithoutNullStreams
+  /** Everything that the program has printed. */
+  readonly messages: Message[] = []
+  log = ''
+  /** Resolves with the exit code, or the name of the signal, once all output has been read. */
+  readonly ended: Promise<number | string>
+  #hasEnded = false
+
+  /** `script` is relative to the suite's folder: a `.py` file, or the `.js` of a TypeScript file. */
+  static start<Message>(test: Case, script: string, settings: object): DriverProcess<Message> {
+    const argument = JSON.stringify({ name: test.name, endpoints: test.proxy.urls, ...settings })
+    return script.endsWith('.py')
+      ? new DriverProcess(test, 'python3', ['-B', '-u', pathOf(`test/system/conformance/${script}`), argument])
+      : new DriverProcess(test, process.execPath, [pathOf(`test/dist/system/conformance/${script}`), argument])
+  }
+
+  constructor(test: Case, program: string, args: readonly string[]) {
+    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('LEASEHOLD_') && name !== '_')
+    const env = { ...Object.fromEntries(inherited), PYTHONPATH: pathOf('python/src'), PYTHONUTF8: '1' }
+    this.child = spawn(program, args, { env })
+    killAtExit(this.child)
+    // A message may follow the program's exit.
+    this.child.stdin.on('error', () => {})
+    createInterface(this.child.stdout).on('line', (line) => this.messages.push(JSON.parse(line) as Message))
+    this.child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      this.log += text
+    })
+    this.ended = once(this.child, 'close').then(([code, signal]) => {
+      this.#hasEnded = true
+      return (code ?? signal) as number | string
+    })
+    test.defer(() => this.child.kill('SIGKILL'))
+  }
+
+  send(message: object): void {
+    this.child.stdin.write(`${JSON.stringify(message)}\n`)
+  }
+
+  /** Resolves with the first message that matches. Rejects if the program ends without one. */
+  message(description: string, matches: (message: Message) => boolean): Promise<Message> {
+    return waitFor(description, () => {
+      const found = this.messages.find(matches)
+      if (found === undefined && this.#hasEnded) throw new Error(`the driver ended before ${description}: ${this.log}`)
+      return found
+    })
+  }
+}

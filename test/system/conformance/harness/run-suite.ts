@@ -1,0 +1,108 @@
+/** Runs a suite's scenarios through their entry points, and compares each result with the expected one. */
+import { createClient } from '@leasehold/client'
+import type { Test } from '#tap'
+import { loopbackMissing } from '../../../support/loopback.js'
+import { ProcessCluster } from '../../../support/process-cluster.js'
+import { HANG_MS } from '../../../support/until.js'
+import { Barrier } from './barrier.js'
+import { STEPS, type Testbed } from './cluster-events.js'
+import { FaultProxy, PROXY_HOST } from './fault-proxy.js'
+import {
+  CLUSTER_EVENTS,
+  type ClusterEvent,
+  type EntryPoint,
+  expectedOf,
+  type Result,
+  type Scenario,
+  type Suite,
+} from './scenario.js'
+
+/** Each case starts a process, so this bounds the load. */
+const CASES_AT_ONCE = 24
+
+interface Planned<Driver> {
+  readonly scenario: Scenario<Driver>
+  readonly entryPoint: EntryPoint
+}
+
+const titleOf = ({ scenario, entryPoint }: Planned<unknown>): string => `${scenario.name} [${entryPoint}]`
+
+const clusterEventOf = ({ scenario }: Planned<unknown>): ClusterEvent | undefined =>
+  CLUSTER_EVENTS.find((event) => event === scenario.event)
+
+/** Runs the gate's or the soak's scenarios. The variable ONLY selects cases by a regular expression for their titles. */
+export async function runSuite<Driver>(t: Test, suite: Suite<Driver>, part: 'gate' | 'soak'): Promise<void> {
+  const only = new RegExp(process.env.ONLY ?? '')
+  const noAddress = await loopbackMissing(PROXY_HOST)
+  const selected = suite.scenarios
+    .filter(({ soak }) => (soak ? 'soak' : 'gate') === part)
+    .flatMap((scenario) => scenario.entryPoints.map((entryPoint) => ({ scenario, entryPoint })))
+    .filter((planned) => only.test(titleOf(planned)))
+  const runnable: Planned<Driver>[] = []
+  for (const entryPoint of new Set(selected.map((planned) => planned.entryPoint))) {
+    const skip = noAddress || suite.missing(entryPoint)
+    if (skip) await t.test(entryPoint, { skip }, () => {})
+    else runnable.push(...selected.filter((planned) => planned.entryPoint === entryPoint))
+  }
+  const size = part === 'soak' ? 1 : CASES_AT_ONCE
+  for (const event of [undefined, ...CLUSTER_EVENTS]) {
+    const cases = runnable.filter((planned) => clusterEventOf(planned) === event)
+    for (let at = 0; at < cases.length; at += size) {
+      const batch = cases.slice(at, at + size)
+      const title = batch.length === 1 ? titleOf(batch[0]!) : `${event ?? 'a healthy cluster'}, from case ${at + 1}`
+      await t.test(title, (t) => runBatch(t, suite, batch, event))
+    }
+  }
+}
+
+/** Runs cases at the same time on one new cluster. They share one occurrence of the event. */
+async function runBatch<Driver>(
+  t: Test,
+  suite: Suite<Driver>,
+  batch: readonly Planned<Driver>[],
+  event: ClusterEvent | undefined,
+): Promise<void> {
+  const steps = event && STEPS[event]
+  const members = steps?.members ?? ['n1']
+  const cluster = new ProcessCluster(t, { flags: suite.flags ?? [] })
+  const testbed: Testbed = { cluster, members, leader: await cluster.serve(...members), proxies: new Set() }
+  const operator = createClient({ endpoints: members.map((member) => cluster.url(member)), timeout: HANG_MS })
+  const ports = new Map(members.map((member) => [member, Number(new URL(cluster.url(member)).port)]))
+  const begun = new Barrier(batch, async () => steps?.begin(testbed))
+  const recovered = new Barrier(batch, async () => {
+    await begun.passed
+    await steps?.end(testbed)
+    await cluster.settled(...members)
+  })
+
+  async function runCase(planned: Planned<Driver>, index: number): Promise<Result> {
+    const cleanups: (() => unknown)[] = []
+    async function during<T>(action: () => Promise<T>): Promise<T> {
+      if (steps === undefined) throw new Error(`${planned.scenario.event} is not an event of the cluster`)
+      await begun.arrive(planned)
+      const result = await action()
+      await recovered.arrive(planned)
+      return result
+    }
+    try {
+      const proxy = await FaultProxy.start(ports)
+      testbed.proxies.add(proxy)
+      cleanups.push(() => testbed.proxies.delete(proxy) && proxy.close())
+      const defer = (cleanup: () => unknown) => void cleanups.push(cleanup)
+      const test = { name: `case-${index}`, proxy, operator, testbed, during, defer }
+      return await planned.scenario.run(await suite.startDriver(planned.entryPoint, test), test)
+    } finally {
+      // A case that has failed must not hold up the others.
+      for (const barrier of [begun, recovered]) void barrier.arrive(planned)
+      for (const cleanup of cleanups.reverse()) await cleanup()
+    }
+  }
+
+  const outcomes = await Promise.allSettled(batch.map(runCase))
+  await recovered.passed.finally(() => operator.close())
+  for (const [index, planned] of batch.entries()) {
+    const outcome = outcomes[index]!
+    if (outcome.status === 'rejected') t.error(outcome.reason, titleOf(planned))
+    else t.match(outcome.value, expectedOf(suite, planned.scenario, planned.entryPoint), titleOf(planned))
+  }
+}

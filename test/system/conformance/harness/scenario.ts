@@ -1,0 +1,85 @@
+/** The vocabulary of the conformance suite: entry points, events, scenarios and the differences that stay. */
+import type { Case } from './case.js'
+
+/** The ways into the product, with their names in the manual. */
+export const ENTRY_POINTS = {
+  node: 'Node.js',
+  python: 'Python',
+  pythonAsync: 'Python asyncio',
+  run: '`leasehold run`',
+  express: 'Express',
+  fastify: 'Fastify',
+  fetch: 'fetch handlers',
+  wsgi: 'WSGI',
+  asgi: 'ASGI',
+  flask: 'Flask',
+  django: 'Django',
+  fastapi: 'FastAPI',
+  check: "the gateway's check",
+  envoy: "Envoy's service",
+} as const
+export type EntryPoint = keyof typeof ENTRY_POINTS
+
+export type Feature = 'lock' | 'leader' | 'job' | 'partition' | 'rate' | 'allowance'
+
+/** Events that affect the whole cluster. `Case.during` causes them. */
+export const CLUSTER_EVENTS = ['restart', 'frozenMember', 'lostQuorum'] as const
+export type ClusterEvent = (typeof CLUSTER_EVENTS)[number]
+/** A scenario causes the other events itself, through its proxy, the operator's client or its driver. */
+export type Event =
+  | ClusterEvent
+  | 'none'
+  | 'proxyReload'
+  | 'burst'
+  | 'changedSetting'
+  | 'missingKey'
+  | 'throw'
+  | 'overrun'
+  | 'shutdown'
+
+/** The point of the work at which the event happens. */
+export const MOMENTS = ['start', 'middle', 'end'] as const
+export type Moment = (typeof MOMENTS)[number]
+
+/** What the caller got, what was billed or recorded, and what was logged. Expected results are `t.match` patterns. */
+export type Result = Readonly<Record<string, unknown>>
+
+export interface Scenario<Driver> {
+  /** Unique in the suite, because differences refer to it. */
+  readonly name: string
+  readonly feature: Feature
+  readonly event: Event
+  readonly moment?: Moment
+  readonly entryPoints: readonly EntryPoint[]
+  /** Set if it needs an idle machine or much time. It then has a cluster of its own, and runs one entry point at a time. */
+  readonly soak?: true
+  /** It must not branch on the entry point. */
+  run(driver: Driver, test: Case): Promise<Result>
+  readonly expected: Result
+}
+
+/** A difference between entry points that released programs need. The manual prints the texts, which are Markdown. */
+export interface Difference {
+  readonly situation: string
+  readonly usually: string
+  readonly entryPoints: readonly EntryPoint[]
+  readonly instead: string
+  /** By the scenario's name, the fields of its expected result that these entry points replace. */
+  readonly results: Readonly<Record<string, Result>>
+}
+
+/** The scenarios of related features, and the means to run them through each entry point. */
+export interface Suite<Driver> {
+  readonly scenarios: readonly Scenario<Driver>[]
+  readonly differences: readonly Difference[]
+  /** More flags for every member. */
+  readonly flags?: readonly string[]
+  /** Why an entry point cannot run on this machine, or false if it can. */
+  missing(entryPoint: EntryPoint): string | false
+  startDriver(entryPoint: EntryPoint, test: Case): Promise<Driver>
+}
+
+export function expectedOf<Driver>(suite: Suite<Driver>, scenario: Scenario<Driver>, entryPoint: EntryPoint): Result {
+  const own = suite.differences.filter(({ entryPoints }) => entryPoints.includes(entryPoint))
+  return Object.assign({}, scenario.expected, ...own.map(({ results }) => results[scenario.name]))
+}
