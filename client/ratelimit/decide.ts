@@ -7,6 +7,7 @@ import { chargeKey } from './charge-key.js'
 import { chargeShared } from './charge-shared.js'
 import { isPromise, type KeyAndCost, resolveKeyAndCost, typeOf, warn } from './key-and-cost.js'
 import type { AnyOptions, RateLimitOptions } from './options.js'
+import { recordCharge } from './repeats.js'
 import { PASSES, rejection, type Verdict } from './verdict.js'
 
 const TEXT = 'text/plain; charset=utf-8'
@@ -22,19 +23,21 @@ const keyless = new WeakMap<AnyOptions, number>()
 /**
  * Decides one request, synchronously if this process holds enough quota tokens. Throws or rejects with an error from
  * the application's callbacks, `INVALID_ARGUMENT`, `TOO_LARGE`, or what `whenMissing` and `whenForbidden` pass on.
+ * `identity` is an object that every limit sees for this request, and for no other.
  */
 export function decide<Request>(
   limiter: Limiter,
   name: string,
   options: RateLimitOptions<Request, never>,
   request: Request,
+  identity: unknown,
   disconnected: DisconnectSignal,
 ): Verdict | Promise<Verdict> {
   const keyAndCost = resolveKeyAndCost(options, request)
   const verdict =
     keyAndCost instanceof Promise
-      ? keyAndCost.then((resolved) => charge(limiter, name, options, resolved, disconnected))
-      : charge(limiter, name, options, keyAndCost, disconnected)
+      ? keyAndCost.then((resolved) => charge(limiter, name, options, resolved, identity, disconnected))
+      : charge(limiter, name, options, keyAndCost, identity, disconnected)
   if (options.body === undefined) return verdict
   return verdict instanceof Promise
     ? verdict.then((decided) => withBody(decided, options, request))
@@ -70,15 +73,17 @@ function charge(
   name: string,
   options: AnyOptions,
   keyAndCost: KeyAndCost,
+  identity: unknown,
   disconnected: DisconnectSignal,
 ): Verdict | Promise<Verdict> {
   const { cost, key } = keyAndCost
   if (cost === 0) return PASSES
-  if (key === undefined) return chargeShared(limiter, name, options, cost, disconnected)
-  countKeyless(name, options, key)
+  if (key !== undefined) countKeyless(name, options, key)
   if (key === null && options.withoutKey === 'pass') return PASSES
   if (key === null && options.withoutKey === 'refuse')
     return rejection('INVALID_ARGUMENT', `missing rate-limit key for ${name}`, {})
+  recordCharge(identity, name, options, keyAndCost)
+  if (key === undefined) return chargeShared(limiter, name, options, cost, disconnected)
   return chargeKey(limiter, name, options, keyAndCost, disconnected)
 }
 

@@ -72,8 +72,9 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
 
   /** Runs the handler if the request passes. Returns the response, and the headers that are still to be set on it. */
   const run = async (call: Call, handler: () => Awaitable<MaybeResponse>) => {
-    const [{ signal }] = call
-    const verdict = await decide(limiter, name, bound, call, () => signal)
+    const [request] = call
+    const { signal } = request
+    const verdict = await decide(limiter, name, bound, call, request, () => signal)
     if (!verdict.passes) {
       const { headers, text = JSON.stringify(verdict.body) } = verdict
       return { passed: false, response: new Response(text, { status: verdict.status, headers }), headers: [] }
@@ -107,11 +108,23 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
 
   const hono = async (context: HonoContextLike, next: () => Promise<void>) => {
     const { passed, response, headers } = await run([context.req.raw, context], () => next().then(() => context.res))
+    if (!passed) return withHeadersOf(context, response as Response)
     for (const [header, value] of headers) context.header(header, value)
-    return passed ? undefined : (response as Response)
+    return undefined
   }
 
   return Object.assign(wrap, { hono }) as FetchRateLimit<In, Context>
+}
+
+/**
+ * Gives a rejection the headers that earlier Hono middleware set. Hono copies those of `context.res`, once that has
+ * been read, over the headers of a returned response, so the rejection's own are set there too.
+ */
+function withHeadersOf(context: HonoContextLike, rejection: Response): Response {
+  const earlier = context.res?.headers
+  for (const [header, value] of mergeHeaders(Object.fromEntries(rejection.headers), (name) => earlier?.get(name)))
+    context.header(header, value)
+  return rejection
 }
 
 /**

@@ -75,7 +75,7 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
   return (request, reply, done) => {
     const isFinished = () => reply.sent === true
     applyVerdict(
-      () => decide(limiter, name, options, request, () => disconnectSignal(reply.raw)),
+      () => decide(limiter, name, options, request, reply.raw ?? reply, () => disconnectSignal(reply.raw)),
       isFinished,
       done,
       (verdict) => {
@@ -116,7 +116,7 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
     const isFinished = () =>
       response.headersSent === true || response.writableEnded === true || response.destroyed === true
     applyVerdict(
-      () => decide(limiter, name, options, request, () => disconnectSignal(response)),
+      () => decide(limiter, name, options, request, response, () => disconnectSignal(response)),
       isFinished,
       next,
       (verdict) => {

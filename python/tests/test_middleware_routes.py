@@ -5,6 +5,7 @@ import functools
 import logging
 import re
 import types
+import unittest
 import warnings
 from unittest import mock
 
@@ -14,6 +15,7 @@ from test_middleware_count import CountCase
 
 from leasehold import AsyncClient, InvalidArgumentError
 from leasehold.middleware import ASGIRateLimit, WSGIRateLimit
+from leasehold.middleware._stacking import merge_headers
 
 PATIENT = {"timeout": 30}
 
@@ -25,16 +27,31 @@ class RouteCase(CountCase):
         self.addCleanup(lambda: asyncio.run(self.async_client.close()))
         self.async_quota = self.async_client.quota(self.name)
 
-    def check_limit(self, get, limits=1):
-        """The limit is five requests, and each response has the headers of all stacked `limits`."""
+    def check_limit(self, get):
+        """The limit is five requests, and stacked limits with the same balance share one item."""
         responses = [get() for _ in range(6)]
         self.assertEqual([one.status_code for one in responses], [200] * 5 + [429])
         listed = responses[0].headers
         values = listed.getlist("ratelimit") if hasattr(listed, "getlist") else [listed["ratelimit"]]
-        self.assertEqual(", ".join(values).count(";r=4;"), limits)
+        self.assertEqual(", ".join(values).count(";r=4;"), 1)
         self.assertEqual(responses[5].headers["content-type"], "application/problem+json")
         self.assertGreater(int(responses[5].headers["retry-after"]), 3600)
         self.assertIn(b'"code": "QUOTA_EXCEEDED"', getattr(responses[5], "content", None) or responses[5].data)
+
+    def check_charged_twice(self, get):
+        with self.assertLogs("leasehold") as logs:
+            self.assertEqual([get().status_code, get().status_code, self.used("alice")], [200, 200, 4])
+        self.assertEqual(["charged twice for one request" in line for line in logs.output], [True])
+
+
+class MergeTest(unittest.TestCase):
+    def test_headers_merge_as_in_node(self):
+        earlier = [("ratelimit", '"a";r=0;t=9, "a:day";r=0;t=70'), ("ratelimit-policy", '"a";q=1')]
+        later = [("Retry-After", "5"), ("RateLimit", '"b";r=0;t=5'), ("RateLimit-Policy", '"a";q=1, "b";q=2')]
+        lists = [("ratelimit", f'{earlier[0][1]}, "b";r=0;t=5'), ("ratelimit-policy", '"a";q=1, "b";q=2')]
+        self.assertEqual(merge_headers(earlier, later), [("Retry-After", "70"), *lists])
+        dated = [("Retry-After", "Fri, 01 Jan 2100 00:00:00 GMT")]
+        self.assertEqual(merge_headers(earlier, dated), dated + earlier)
 
 
 @needs("fastapi", "httpx")
@@ -68,7 +85,7 @@ class FastAPITest(RouteCase):
         self.app.get("/{id}", dependencies=[by_user, by_team])(lambda id: self.fastapi.Response("own"))
         self.app.add_middleware(ASGIRateLimit, quota=self.async_quota, key=lambda request: request.path, **PATIENT)
         browser = self.browse()
-        self.check_limit(lambda: browser.get("/7?name=alice"), limits=3)
+        self.check_limit(lambda: browser.get("/7?name=alice"))
         self.assertEqual((self.used("alice"), self.used("team, 7")), (5, 5))
         rejected = browser.get("/8?name=alice")
         self.assertEqual((rejected.status_code, rejected.json()["detail"]), (429, f"{self.name} is used up"))
@@ -92,6 +109,82 @@ class FastAPITest(RouteCase):
             response = browser.post("/", json={"user": "bob", "result": result})
             self.assertEqual((response.status_code, self.used("bob")), (status, used))
             self.assertEqual("ratelimit" in response.headers, status != 500)
+
+    def test_a_rejection_passes_dependencies_and_exception_handlers_unchanged(self):
+        fastapi, seen = self.fastapi, []
+
+        def transaction(response: fastapi.Response):
+            response.set_cookie("a", "1")
+            response.set_cookie("b", "2")
+            try:
+                yield
+            except fastapi.HTTPException as error:
+                seen.append(error.status_code)
+                raise
+            except Exception as error:
+                raise fastapi.HTTPException(500) from error
+
+        def own_error():
+            raise fastapi.HTTPException(429)
+
+        def handle(request, error):
+            return fastapi.Response("own", 418)
+
+        async def handle_async(request, error):
+            return handle(request, error)
+
+        from leasehold.middleware.fastapi import enable_rate_limits
+
+        limits = [fastapi.Depends(transaction), self.depends(key=lambda request: request.path)]
+        for at, (handled, handler) in enumerate([(fastapi.HTTPException, handle), (429, handle), (429, handle_async)]):
+            inner = fastapi.FastAPI()
+            enable_rate_limits(inner)
+            inner.add_exception_handler(handled, handler)
+            inner.get("/", dependencies=limits)(lambda: "ok")
+            inner.get("/own")(own_error)
+            self.app.mount(f"/{at}", inner)
+            browser = self.browse()
+            self.check_limit(functools.partial(browser.get, f"/{at}/"))
+            self.assertEqual(dict(browser.get(f"/{at}/").cookies), {"a": "1", "b": "2"})
+            self.assertEqual(browser.get(f"/{at}/own").status_code, 418)
+        self.assertEqual(seen, [429] * 6)
+
+    def test_stacked_quotas_are_listed_in_the_order_of_their_decisions(self):
+        names = [f"{self.name}-{at}" for at in range(3)]
+        for name in names:
+            asyncio.run(self.async_client.set_quota(name, per_key=True, rates="9/d"))
+        outer, *inner = map(self.async_client.quota, names)
+        options = {"key": lambda request: "alice", **PATIENT}
+        limits = [self.fastapi.Depends(self.rate_limit.func(quota, **options)) for quota in inner]
+        self.app.get("/", dependencies=limits)(lambda: "ok")
+        self.app.add_middleware(ASGIRateLimit, quota=outer, **options)
+        [listed] = self.browse().get("/").headers.get_list("ratelimit")
+        self.assertEqual(re.findall('"(.*?)"', listed), names)
+
+    def test_fastapi_runs_a_limit_on_a_router_and_its_route_once(self):
+        limit = self.depends(key=lambda request: "alice")
+        router = self.fastapi.APIRouter(dependencies=[limit])
+        router.get("/", dependencies=[limit])(lambda: "ok")
+        self.app.include_router(router)
+        with self.assertNoLogs("leasehold"):
+            self.check_limit(functools.partial(self.browse().get, "/"))
+
+    def test_middleware_that_is_added_twice_warns(self):
+        self.app.get("/")(lambda: "ok")
+        for _ in range(2):
+            self.app.add_middleware(ASGIRateLimit, quota=self.async_quota, key=lambda request: "alice", **PATIENT)
+        self.check_charged_twice(functools.partial(self.browse().get, "/"))
+
+    def test_a_retry_with_a_copy_of_the_scope_does_not_warn(self):
+        self.app.get("/", dependencies=[self.depends(key=lambda request: "alice")])(lambda: "ok")
+
+        async def retry(scope, receive, send):
+            await self.app(dict(scope), receive, mock.AsyncMock())
+            await self.app(dict(scope), receive, send)
+
+        outer = ASGIRateLimit(retry, self.async_quota, key=lambda request: "all", **PATIENT)
+        with self.assertNoLogs("leasehold"):
+            self.assertEqual((self.browse(outer).get("/").status_code, self.used("alice")), (200, 2))
 
     def test_the_example_of_the_readme(self):
         [source] = re.findall(r"^```python fastapi\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
@@ -135,8 +228,21 @@ class FlaskTest(RouteCase):
             return {"id": id}
 
         self.app.wsgi_app = WSGIRateLimit(self.app.wsgi_app, self.quota, key=lambda request: request.path, **PATIENT)
-        self.check_limit(lambda: self.get("/7"), limits=3)
+        self.check_limit(lambda: self.get("/7"))
         self.assertEqual((self.used("alice"), self.used("7"), self.get("/8").status_code), (5, 5, 429))
+
+    def test_a_limit_on_a_class_and_its_method_warns(self):
+        limit = self.rate_limit(key=lambda request: "alice")
+        page = type("Page", (self.flask.views.MethodView,), {"decorators": [limit], "get": limit(lambda _: "page")})
+        self.app.add_url_rule("/", view_func=page.as_view("page"))
+        self.check_charged_twice(lambda: self.get("/"))
+
+    def test_a_rejection_passes_after_request_but_not_error_handlers(self):
+        self.app.get("/")(self.rate_limit()(lambda: "ok"))
+        self.app.register_error_handler(429, lambda error: ("own", 418))
+        self.app.after_request(lambda response: response.headers.add("x-after", "1") or response)
+        self.check_limit(lambda: self.get("/"))
+        self.assertEqual(self.get("/").headers["x-after"], "1")
 
     def test_a_blueprint_and_a_class(self):
         class Page(self.flask.views.MethodView):
@@ -149,7 +255,7 @@ class FlaskTest(RouteCase):
         blueprint.before_request(self.rate_limit()(lambda: None))
         blueprint.add_url_rule("/", view_func=Page.as_view("page"))
         self.app.register_blueprint(blueprint)
-        self.check_limit(lambda: self.get("/"), limits=2)
+        self.check_limit(lambda: self.get("/"))
 
     def test_count(self):
         @self.app.get("/<result>")
@@ -257,7 +363,7 @@ class DjangoTest(RouteCase):
             for name, limited in views.items():
                 for asgi in (False, True):
                     with self.subTest(id := f"{function.__name__}-{name}-{asgi}"):
-                        self.check_limit(functools.partial(self.serve(limited, asgi), id), limits=2)
+                        self.check_limit(functools.partial(self.serve(limited, asgi), id))
                         self.assertEqual(self.used(id), 5)
 
     def test_count(self):
@@ -274,6 +380,19 @@ class DjangoTest(RouteCase):
         get("stream").close()
         until(lambda: not self.quota._quota._transport.refunds.busy)
         self.assertEqual(self.used("bob"), 3)
+
+    def test_a_limit_on_a_class_and_its_method_warns(self):
+        limit = self.rate_limit(self.quota, key=lambda request: "alice")
+        page = type("Page", (self.django.views.View,), {"get": lambda *_, id: self.django.http.HttpResponse()})
+        for name in ("get", "dispatch"):
+            page = self.django.utils.decorators.method_decorator(limit, name=name)(page)
+        self.check_charged_twice(functools.partial(self.serve(page.as_view(), asgi=True), "id"))
+
+    def test_a_rejection_passes_djangos_middleware(self):
+        self.enter(self.django.test.override_settings(MIDDLEWARE=["django.middleware.security.SecurityMiddleware"]))
+        get = self.serve(self.rate_limit(self.quota)(lambda request, id: self.django.http.HttpResponse()))
+        self.check_limit(lambda: get("id"))
+        self.assertEqual(get("id").headers["x-content-type-options"], "nosniff")
 
     def test_count_with_an_async_stream(self):
         async def chunks():

@@ -7,7 +7,7 @@ import {
 } from '@leasehold/client/ratelimit'
 import { captureWarnings, claim } from '../support/assertions.js'
 
-const REQUEST = new Request('http://api.test/')
+const request = () => new Request('http://api.test/')
 const SPEC = { perKey: true, bandwidths: ['1/h'], plans: { 2: { bandwidths: ['9/h'] } } } as const
 const key = () => 'acme'
 
@@ -36,7 +36,7 @@ claim('a value that cannot be honored warns once, and the limit holds', async (t
   for (const [at, [options, warning]] of cases.entries()) {
     await cluster.until(client.setQuota(`q${at}`, 'key' in options ? SPEC : { bandwidths: ['1/h'] }))
     const route = rateLimitFetch(client, `q${at}`, options)(() => new Response())
-    for (const status of [200, 429, 429]) t.equal((await cluster.until(route(REQUEST))).status, status)
+    for (const status of [200, 429, 429]) t.equal((await cluster.until(route(request()))).status, status)
     t.match(warnings.splice(0), [warning])
   }
   rateLimitFetch(client, 'api', { key, wait: 0, timeout: 250 })
@@ -53,7 +53,7 @@ claim('body may be async, and count warns if it cannot see the response', async 
   const get = () =>
     cluster.until(new Promise((end) => limit({ headers: {} }, { statusCode: 200, setHeader() {}, end }, end)))
   t.same([await get(), await get()], [undefined, '{"status":429}'])
-  await cluster.until(rateLimitFetch(client, 'api', { key: () => 'other', count: [401] })(() => {})(REQUEST))
+  await cluster.until(rateLimitFetch(client, 'api', { key: () => 'other', count: [401] })(() => {})(request()))
   t.match(warnings, [/count has no effect: it needs/, /count has no effect if the handler/])
 })
 
@@ -65,7 +65,7 @@ claim('there is a warning if none of the first 100 requests has a key', async (t
     let sent = 0
     const options: FetchRateLimitOptions = { key: () => (++sent === firstWithKey ? 'acme' : null), withoutKey: 'pass' }
     const route = rateLimitFetch(client, 'api', options)(() => new Response())
-    while (sent < 210) await cluster.until(route(REQUEST))
+    while (sent < 210) await cluster.until(route(request()))
     t.match(warnings, firstWithKey > 100 ? [/key returned nothing for the first 100 requests to api/] : [])
   }
 })

@@ -60,13 +60,13 @@ class ASGIRateLimit:
     async def _respond(self, verdict: Passed | Rejected, request: Request, receive: Receive, send: Send) -> None:
         if isinstance(verdict, Rejected):
             status, headers, body = await self._limiter.response(verdict, request)
-            await send({"type": "http.response.start", "status": status, "headers": _encode(headers)})
+            await send({"type": "http.response.start", "status": status, "headers": encode_headers(headers)})
             return await send({"type": "http.response.body", "body": body})
         await call_passed(self.app, request.raw, receive, send, [(self._limiter, verdict, request)])
 
 
 def request_of(limiter: Limiter, scope: Message) -> Request:
-    headers = join_headers(_decode(scope.get("headers", ())))
+    headers = join_headers(decode_headers(scope.get("headers", ())))
     peer = client[0] if (client := scope.get("client")) else None
     return limiter.request(scope["method"], scope["path"], headers, peer, scope)
 
@@ -94,10 +94,10 @@ async def call_passed(
     async def watched_send(message: Message) -> None:
         nonlocal status, headers, completed
         if message["type"] == "http.response.start" and passed:
-            status, headers = message["status"], _decode(message.get("headers", ()))
+            status, headers = message["status"], decode_headers(message.get("headers", ()))
             for _, verdict, _ in reversed(passed):
                 headers = verdict.add_to(headers)
-            message = {**message, "headers": _encode(headers)}
+            message = {**message, "headers": encode_headers(headers)}
         # Read before the last message is sent, because servers report a disconnect after every complete response.
         completes = message["type"] in _BODY_TYPES and not message.get("more_body") and not disconnected
         await send(message)
@@ -148,9 +148,9 @@ class _ReadAhead:
             read.cancel()
 
 
-def _decode(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
+def decode_headers(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
     return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in headers]
 
 
-def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:
+def encode_headers(headers: Headers) -> list[tuple[bytes, bytes]]:
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]

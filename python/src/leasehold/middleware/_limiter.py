@@ -9,7 +9,6 @@ from __future__ import annotations
 import inspect
 import json
 import math
-import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping
 from dataclasses import dataclass, field, replace
@@ -31,6 +30,7 @@ from ._in_flight import Attempt
 from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
 from ._outage import FORBIDDEN, Policy, choice_for
 from ._request import NO_KEY, Request, RequestHeaders, Response, TrustedProxies, address_key, join_headers, to_key
+from ._stacking import merge_headers, record_charge
 
 Headers = list[tuple[str, str]]
 
@@ -50,7 +50,6 @@ _CAUSES = {
     "WRONG_CLUSTER": "this service's endpoints belong to another cluster",
     "CLOSED": "this service's client is closed",
 }
-_EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
 _TIMEOUT_WARNING_INTERVAL = 60.0
 _WARNINGS_MAX = 100
@@ -65,15 +64,8 @@ class Passed:
     """Set if `count` may refund the request. It must then be ended."""
 
     def add_to(self, headers: Headers) -> Headers:
-        """Adds to a response's headers. Its Retry-After is extended if this request took the last token here."""
-        if exhausted := _EXHAUSTED.search(self.headers.get("ratelimit", "")):
-            headers = [
-                (name, str(max(int(value), int(exhausted[1]))))
-                if name.lower() == "retry-after" and value.isdecimal()
-                else (name, value)
-                for name, value in headers
-            ]
-        return [*headers, *self.headers.items()]
+        """Adds to a response's headers, which may have those of a limit further in."""
+        return merge_headers(list(self.headers.items()), list(headers))
 
 
 @dataclass(frozen=True)
@@ -134,6 +126,12 @@ class Limiter:
 
     async def evaluate(self, request: Request) -> Take | Passed | Rejected:
         """Runs the callbacks. Returns what to charge, or the verdict if the cluster is not needed."""
+        evaluated = await self._run_callbacks(request)
+        if isinstance(evaluated, Take) and record_charge(request.raw, self, self._name, evaluated):
+            self._warn("the quota is charged twice for one request; install the limit only once on each route", "twice")
+        return evaluated
+
+    async def _run_callbacks(self, request: Request) -> Take | Passed | Rejected:
         options = self._options
         if options["skip"] is not None:
             if (skip := await self._call(options["skip"], request)) is True:

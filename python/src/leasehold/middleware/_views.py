@@ -22,9 +22,8 @@ def check_view(view: object, for_classes: str) -> None:
 def add_headers(verdict: Passed, headers: Any) -> None:
     """Extends a response's headers, which have one value for each name, and may have those of another limit."""
     earlier = [(name, headers[name]) for name in ("ratelimit", "ratelimit-policy", "retry-after") if name in headers]
-    merged = verdict.add_to(earlier)
-    for name in dict(merged):
-        headers[name] = ", ".join(value for other, value in merged if other == name)
+    for name, value in verdict.add_to(earlier):
+        headers[name] = value
 
 
 class RefundedStream(Iterable[T]):

@@ -12,14 +12,26 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, cast
 
 import fastapi
+from fastapi.concurrency import run_in_threadpool
 from fastapi.requests import HTTPConnection
 
 from ..errors import InvalidArgumentError
 from ..quota import AsyncQuota
-from ._asgi import Application, Message, PassedLimit, Receive, Send, call_passed, request_of
-from ._limiter import Limiter, Rejected
+from ._asgi import (
+    Application,
+    Message,
+    PassedLimit,
+    Receive,
+    Send,
+    call_passed,
+    decode_headers,
+    encode_headers,
+    request_of,
+)
+from ._limiter import Headers, Limiter, Rejected
 from ._options import RateLimitOptions
 from ._request import Request
+from ._stacking import merge_headers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -27,13 +39,28 @@ if TYPE_CHECKING:
 __all__ = ["enable_rate_limits", "rate_limit"]
 
 _PASSED = "leasehold.passed"  # In the scope: the limits that the request has passed.
+_REJECTION_STATUSES = 400, 429, 503
 
 
 def enable_rate_limits(app: fastapi.FastAPI) -> None:
     """Call it once for each application whose routes depend on a `rate_limit`."""
-    if _RejectedError not in app.exception_handlers:
-        app.add_middleware(_Middleware)
-        app.add_exception_handler(_RejectedError, _respond)
+    if _RejectedError in app.exception_handlers:
+        return
+    app.add_middleware(_Middleware)
+    app.add_exception_handler(_RejectedError, _respond)
+    build = app.build_middleware_stack
+
+    # A handler for a status takes precedence over one for a class, and the application may add it after this call.
+    def build_middleware_stack() -> Any:
+        handlers = app.exception_handlers
+        wrapped = {status: _unless_rejected(handlers[status]) for status in _REJECTION_STATUSES if status in handlers}
+        app.exception_handlers = {**handlers, **wrapped}
+        try:
+            return build()
+        finally:
+            app.exception_handlers = handlers
+
+    app.build_middleware_stack = build_middleware_stack  # type: ignore[method-assign]
 
 
 def rate_limit(quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> Callable[..., Awaitable[None]]:
@@ -52,7 +79,9 @@ def rate_limit(quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> Callab
     limiter = Limiter(quota, cast(RateLimitOptions, {**options, **readers}), blocking=False)
 
     # It has no positional parameter, so that using it as a decorator raises.
-    async def use_rate_limit_in_depends(*, connection: HTTPConnection, **values: object) -> None:
+    async def use_rate_limit_in_depends(
+        *, connection: HTTPConnection, response: fastapi.Response | None = None, **values: object
+    ) -> None:
         scope = connection.scope
         if scope["type"] != "http":
             raise InvalidArgumentError("rate_limit cannot limit a WebSocket route; call quota.try_take() in it")
@@ -61,11 +90,13 @@ def rate_limit(quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> Callab
         request = _InjectedRequest(**{**vars(request_of(limiter, scope)), "native": connection}, injected=values)
         if isinstance(verdict := await limiter.decide(request), Rejected):
             status, headers, body = await limiter.response(verdict, request)
-            raise _RejectedError(fastapi.Response(body, status, dict(headers)))
+            earlier = [] if response is None else decode_headers(response.raw_headers)
+            raise _RejectedError(verdict, _response(status, merge_headers(earlier, headers), body))
         scope[_PASSED].append((limiter, verdict, request))
 
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter("connection", keyword, annotation=HTTPConnection)]
+    parameters += [inspect.Parameter("response", keyword, annotation=fastapi.Response, default=None)]
     parameters += [inspect.Parameter(name, keyword, default=depends) for name, depends in injected.items()]
     use_rate_limit_in_depends.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     return use_rate_limit_in_depends
@@ -76,14 +107,36 @@ class _InjectedRequest(Request):
     injected: Mapping[str, object] = field(default_factory=dict, repr=False)
 
 
-class _RejectedError(Exception):
-    def __init__(self, response: fastapi.Response) -> None:
-        super().__init__(f"a rate limit rejected the request with status {response.status_code}")
+class _RejectedError(fastapi.HTTPException):
+    """Dependencies pass an HTTPException on. One that raises a copy instead keeps the status, detail and headers."""
+
+    def __init__(self, verdict: Rejected, response: fastapi.Response) -> None:
+        super().__init__(response.status_code, verdict.problem["detail"], dict(verdict.headers))
         self.response = response
+
+
+def _response(status: int, headers: Headers, body: bytes) -> fastapi.Response:
+    response = fastapi.Response(body, status)
+    response.raw_headers = encode_headers(headers)  # A mapping could hold only one Set-Cookie.
+    return response
 
 
 async def _respond(_request: fastapi.Request, error: Any) -> fastapi.Response:
     return cast(_RejectedError, error).response
+
+
+def _unless_rejected(handler: Callable[..., Any]) -> Callable[..., Any]:
+    """Wraps an application's exception handler, so that it gets only the application's own exceptions."""
+
+    async def handle(request: fastapi.Request, error: Exception) -> Any:
+        if isinstance(error, _RejectedError):
+            return error.response
+        if inspect.iscoroutinefunction(handler):
+            return await handler(request, error)
+        response = await run_in_threadpool(handler, request, error)
+        return await response if inspect.isawaitable(response) else response
+
+    return handle
 
 
 class _Middleware:
