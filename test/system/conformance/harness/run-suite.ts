@@ -44,7 +44,7 @@ export async function runSuite<Driver>(t: Test, suite: Suite<Driver>, part: 'gat
     if (skip) await t.test(entryPoint, { skip }, () => {})
     else runnable.push(...selected.filter((planned) => planned.entryPoint === entryPoint))
   }
-  const size = part === 'soak' ? 1 : CASES_AT_ONCE
+  const size = part === 'soak' ? 1 : (suite.casesAtOnce ?? CASES_AT_ONCE)
   for (const event of [undefined, ...CLUSTER_EVENTS]) {
     const cases = runnable.filter((planned) => clusterEventOf(planned) === event)
     for (let at = 0; at < cases.length; at += size) {
@@ -89,7 +89,7 @@ async function runBatch<Driver>(
       testbed.proxies.add(proxy)
       cleanups.push(() => testbed.proxies.delete(proxy) && proxy.close())
       const defer = (cleanup: () => unknown) => void cleanups.push(cleanup)
-      const test = { name: `case-${index}`, proxy, operator, testbed, during, defer }
+      const test = { name: `case-${index}`, event: planned.scenario.event, proxy, operator, testbed, during, defer }
       return await planned.scenario.run(await suite.startDriver(planned.entryPoint, test), test)
     } finally {
       // A case that has failed must not hold up the others.

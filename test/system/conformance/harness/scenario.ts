@@ -74,6 +74,8 @@ export interface Suite<Driver> {
   readonly differences: readonly Difference[]
   /** More flags for every member. */
   readonly flags?: readonly string[]
+  /** More than the default, if the cases mostly wait, so that each cluster event happens fewer times. */
+  readonly casesAtOnce?: number
   /** Why an entry point cannot run on this machine, or false if it can. */
   missing(entryPoint: EntryPoint): string | false
   startDriver(entryPoint: EntryPoint, test: Case): Promise<Driver>
