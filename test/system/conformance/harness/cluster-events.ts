@@ -1,4 +1,5 @@
 /** The events that affect a whole cluster, and so every case that uses it. */
+import type { Started } from '../../../support/process.js'
 import type { ProcessCluster } from '../../../support/process-cluster.js'
 import type { FaultProxy } from './fault-proxy.js'
 import type { ClusterEvent } from './scenario.js'
@@ -8,6 +9,8 @@ export interface Testbed {
   readonly members: readonly string[]
   /** The leader at the start. */
   readonly leader: string
+  /** Undefined without authentication. */
+  readonly adminKey: string | undefined
   readonly proxies: Set<FaultProxy>
 }
 
@@ -22,9 +25,16 @@ async function stop({ cluster, proxies }: Testbed, members: readonly string[], s
   for (const proxy of proxies) for (const member of members) proxy.refuse(member)
 }
 
+/** A server without `--cluster` starts seconds sooner than the only member of a cluster, which listens for peers first. */
+export function startMember(cluster: ProcessCluster, members: readonly string[], member: string): Started {
+  return members.length === 1
+    ? cluster.startAlone(member, ...(cluster.options.flags as string[]))
+    : cluster.start(member)
+}
+
 async function startStopped({ cluster, members, proxies }: Testbed): Promise<void> {
   const restart = async (member: string) => {
-    await cluster.start(member).waitForOutput('"event":"serving"')
+    await startMember(cluster, members, member).waitForOutput('"event":"serving"')
     await Promise.all([...proxies].map((proxy) => proxy.accept(member)))
   }
   await Promise.all(members.filter((member) => !cluster.running.has(member)).map(restart))

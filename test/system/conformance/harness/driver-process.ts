@@ -26,9 +26,9 @@ export class DriverProcess<Message> {
       : new DriverProcess(test, process.execPath, [pathOf(`test/dist/system/conformance/${script}`), argument])
   }
 
-  constructor(test: Case, program: string, args: readonly string[]) {
+  constructor(test: Case, program: string, args: readonly string[], variables: NodeJS.ProcessEnv = {}) {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('LEASEHOLD_') && name !== '_')
-    const env = { ...Object.fromEntries(inherited), PYTHONPATH: pathOf('python/src'), PYTHONUTF8: '1' }
+    const env = { ...Object.fromEntries(inherited), PYTHONPATH: pathOf('python/src'), PYTHONUTF8: '1', ...variables }
     this.child = spawn(program, args, { env })
     killAtExit(this.child)
     // A message may follow the program's exit.

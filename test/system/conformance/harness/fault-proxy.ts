@@ -19,6 +19,8 @@ export class FaultProxy {
   #held: (() => void)[] = []
   /** The member that was last sent a request. */
   memberInUse: string | undefined
+  /** How many chunks of data have arrived, including those that are kept back. */
+  readonly chunks: Record<Direction, number> = { requests: 0, replies: 0 }
 
   /** `ports` has each member's port on 127.0.0.1. */
   static async start(ports: ReadonlyMap<string, number>): Promise<FaultProxy> {
@@ -83,6 +85,7 @@ export class FaultProxy {
     this.#sockets.add(from)
     from.on('data', (data) => {
       if (direction === 'requests') this.memberInUse = member
+      this.chunks[direction]++
       pass(() => to.write(data))
     })
     from.on('end', () => pass(() => to.end()))

@@ -1,11 +1,14 @@
 /** Runs a suite's scenarios through their entry points, and compares each result with the expected one. */
+import { randomUUID } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import type { Test } from '#tap'
 import { loopbackMissing } from '../../../support/loopback.js'
 import { ProcessCluster } from '../../../support/process-cluster.js'
 import { HANG_MS } from '../../../support/until.js'
 import { Barrier } from './barrier.js'
-import { STEPS, type Testbed } from './cluster-events.js'
+import { STEPS, startMember, type Testbed } from './cluster-events.js'
 import { FaultProxy, PROXY_HOST } from './fault-proxy.js'
 import {
   CLUSTER_EVENTS,
@@ -17,7 +20,6 @@ import {
   type Suite,
 } from './scenario.js'
 
-/** Each case starts a process, so this bounds the load. */
 const CASES_AT_ONCE = 24
 
 interface Planned<Driver> {
@@ -55,6 +57,21 @@ export async function runSuite<Driver>(t: Test, suite: Suite<Driver>, part: 'gat
   }
 }
 
+async function startTestbed<Driver>(t: Test, suite: Suite<Driver>, members: readonly string[]): Promise<Testbed> {
+  const flags = [...(suite.flags ?? [])]
+  const cluster = new ProcessCluster(t, { flags })
+  const adminKey = suite.authenticates && randomUUID()
+  if (adminKey !== undefined) {
+    const file = join(cluster.folder, 'admin.key')
+    writeFileSync(file, adminKey, { mode: 0o600 })
+    flags.push('--access-init-file', file)
+    cluster.headers = { authorization: `Bearer ${adminKey}` }
+  }
+  await cluster.plan(...members)
+  for (const member of members) startMember(cluster, members, member)
+  return { cluster, members, leader: await cluster.settled(...members), adminKey, proxies: new Set() }
+}
+
 /** Runs cases at the same time on one new cluster. They share one occurrence of the event. */
 async function runBatch<Driver>(
   t: Test,
@@ -64,9 +81,10 @@ async function runBatch<Driver>(
 ): Promise<void> {
   const steps = event && STEPS[event]
   const members = steps?.members ?? ['n1']
-  const cluster = new ProcessCluster(t, { flags: suite.flags ?? [] })
-  const testbed: Testbed = { cluster, members, leader: await cluster.serve(...members), proxies: new Set() }
-  const operator = createClient({ endpoints: members.map((member) => cluster.url(member)), timeout: HANG_MS })
+  const testbed = await startTestbed(t, suite, members)
+  const { cluster, adminKey } = testbed
+  const endpoints = members.map((member) => cluster.url(member))
+  const operator = createClient({ endpoints, credential: adminKey, timeout: HANG_MS })
   const ports = new Map(members.map((member) => [member, Number(new URL(cluster.url(member)).port)]))
   const begun = new Barrier(batch, async () => steps?.begin(testbed))
   const recovered = new Barrier(batch, async () => {

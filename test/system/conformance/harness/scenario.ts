@@ -74,7 +74,9 @@ export interface Suite<Driver> {
   readonly differences: readonly Difference[]
   /** More flags for every member. */
   readonly flags?: readonly string[]
-  /** More than the default, if the cases mostly wait, so that each cluster event happens fewer times. */
+  /** Set if the members require authentication. The operator then has `Testbed.adminKey`. */
+  readonly authenticates?: true
+  /** How many of the gate's cases share a cluster and run at the same time. Each starts a process. */
   readonly casesAtOnce?: number
   /** Why an entry point cannot run on this machine, or false if it can. */
   missing(entryPoint: EntryPoint): string | false
