@@ -9,7 +9,7 @@ import { systemEnvironment } from './core/environment.js'
 import { LeaseLostError } from './errors.js'
 import { type AcquireArgs, acquire, checkAcquire } from './lease/acquire.js'
 import type { Grant } from './lease/grant.js'
-import { type Attempt, JobLoop, reportLate, unreportedSuccess } from './lease/job.js'
+import { type Attempt, JobLoop, reportLate } from './lease/job.js'
 import { Lease } from './lease/lease.js'
 import { LeaseReader } from './lease/lease-reader.js'
 import { asJob, type RunOnceOptions, type RunOnceResult } from './lease/run-once.js'
@@ -34,6 +34,11 @@ export class CommandClient extends LeaseClient {
     super(core)
     this.#core = core
     this.#leaseReader = new LeaseReader(core)
+  }
+
+  /** Undefined until it has connected. */
+  get clusterId(): string | undefined {
+    return this.#core.session.clusterId ?? undefined
   }
 
   get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
@@ -62,18 +67,15 @@ export class CommandClient extends LeaseClient {
    */
   async releaseJob(lease: Lease, keepMs: number, timeoutMs: number): Promise<boolean> {
     const grant = grantOf(lease)
-    const { info, outcomes, state } = grant
+    const { outcomes, state } = grant
     // A grant with a record is at format 7. Any other must stay usable until the cluster has accepted `keepMs`.
     if (keepMs > 0 && outcomes === null) return tryKeep(this.#core, grant, keepMs, timeoutMs)
     // The grant sends no release once it knows that the command has ended it, so the outcome needs its own.
     if (state.grant === 'gone' && state.loss === null && outcomes !== null)
       await reportLate(this.#core, grant, timeoutMs)
     grant.keepUntilMs = keepMs > 0 ? this.#core.clocks.monotonicMs() + keepMs : null
-    if (!outcomes?.hasSucceeded) return (await grant.release({ timeoutMs })) === null
     // Without its release, a success would count as a crash.
-    const released = grant.release({ timeoutMs: this.#core.timeoutMs })
-    released.catch((error: unknown) => this.#core.warn(unreportedSuccess(info.name, error)))
-    return (await released) === null
+    return (await grant.release({ timeoutMs: outcomes?.isJobDone ? this.#core.timeoutMs : timeoutMs })) === null
   }
 
   #checkJob(name: string, { atLeastMs, attempts, expectEvery, ...options }: JobOptions): AcquireArgs {

@@ -1,8 +1,11 @@
 /** Internals for Leasehold's own CLI, tests and simulations. They are not public API, and may change in any version. */
 
 export { CommandClient, grantOf, type JobOptions } from './command-client.js'
+export { JobHeldError } from './lease/acquire.js'
 export { Grant } from './lease/grant.js'
 export * as grantState from './lease/grant-state.js'
+export { describeSkip } from './lease/job.js'
+export { describeFailedRelease, releaseForMs } from './lease/release.js'
 export { PoolMapState, STALE_MS } from './pool/map-state.js'
 export { ShardCache, ShardTable } from './pool/shard-table.js'
 export { responseTo } from './quota/outage-policy.js'

@@ -9,7 +9,7 @@ import { acquire, acquireOnce, checkAcquire, nullIfHeld, splitOptions } from './
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
 import { isWaitingForWork } from './lease/grant-state.js'
-import { JobLoop, runAndLog } from './lease/job.js'
+import { JobLoop, runAndLog, warnIfFailed } from './lease/job.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
 import { Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
@@ -187,11 +187,13 @@ export class LeaseClient implements AsyncDisposable {
   async runOnce<T>(name: string, options: RunOnceOptions, work: LeaseWork<T>): Promise<RunOnceResult<T>> {
     checkWork(work)
     const { acquireArgs, workOptions, atLeastMs } = checkRunOnce(this.#core, name, options)
-    const attempt = (lease: Lease): Promise<T> => {
+    const attempt = async (lease: Lease): Promise<T> => {
       const grant = Lease.grantOf(lease)
       if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
       const logged: LeaseWork<T> = (held, signal) => runAndLog(this.#core, grant, signal, () => work(held, signal))
-      return this.#runAndRelease(lease, [lease], workOptions, logged, work)
+      const result = await this.#runAndRelease(lease, [lease], workOptions, logged, work)
+      warnIfFailed(this.#core, grant)
+      return result
     }
     return new JobLoop(this.#core, acquireArgs, attempt).run()
   }

@@ -12,7 +12,7 @@ const COMMON = { absWorkingDir: ROOT, platform: 'node', target: 'node20.15', sou
 const BUNDLE = { ...COMMON, bundle: true, splitting: true, format: 'esm' }
 
 /** The modules that start a process or a thread. */
-const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'storage/leveldb/scan-worker']
+const PROGRAMS = ['cli/main', 'cli/run/watchdog.child', 'cli/run/report.child', 'storage/leveldb/scan-worker']
 /** A process of 0.4.0 that runs during an upgrade starts two of them by these paths. */
 const FORMER_PATHS = ['cli/run/watchdog.child', 'leveldb/scan-worker']
 /** The watchdog may import these after an upgrade has replaced every chunk, so their file names must have no hash. */

@@ -7,7 +7,7 @@
  */
 
 import type { Granted, LossReason, WorkerExit } from '@leasehold/protocol/core'
-import { LeaseLostError, lossMessage } from '../errors.js'
+import { type LeaseholdError, LeaseLostError, lossMessage } from '../errors.js'
 import type { RequestDeps, RequestOptions } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
@@ -31,7 +31,7 @@ import {
 import { Handle, type HandleOwner } from './handle.js'
 import { LossReport } from './loss-report.js'
 import type { OutcomeLog } from './outcome-log.js'
-import { ReleaseCall, type ReleaseDeps } from './release.js'
+import { describeFailedRelease, ReleaseCall, type ReleaseDeps } from './release.js'
 import { RenewalStatus } from './renewal-status.js'
 import { type Refusal, TransferQueue } from './transfer.js'
 
@@ -47,7 +47,6 @@ export interface GrantDeps extends RequestDeps, ReleaseDeps {
     track(kind: 'transfer', request: Promise<unknown>): void
   }
   readonly revocations: GrantSet
-  readonly warn: (detail: string) => void
 }
 
 interface GrantSet {
@@ -98,6 +97,7 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   #lossReport: LossReport | null = null
   /** The release, whether queued, in flight or answered. */
   #release: ReleaseCall | null = null
+  #hasWarnedOfRelease = false
   #transfers: TransferQueue | null = null
   #waiters: (() => void)[] | null = null
 
@@ -256,6 +256,22 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
     const call = this.releaseCall(options, exit)
     this.apply({ type: 'release' })
     return call.wait(options)
+  }
+
+  /** Like `release`, for a caller that ignores a failure. It warns instead, but not for a job that goes on waiting. */
+  releaseAfterWork(options: RequestOptions): Promise<LossReason | null | 'noReply'> {
+    return this.release(options).catch((error: LeaseholdError) => {
+      if (!this.outcomes?.isJobDone) this.warnOfFailedRelease(error)
+      return 'noReply'
+    })
+  }
+
+  /** Warns once. After an abort or `close()`, which the application chose, it warns only if a success is at stake. */
+  warnOfFailedRelease(error: LeaseholdError): void {
+    const isWanted = !this.outcomes?.isJobDone && (error.code === 'ABORTED' || error.code === 'CLOSED')
+    if (isWanted || this.#hasWarnedOfRelease) return
+    this.#hasWarnedOfRelease = true
+    this.#deps.warn(describeFailedRelease(this, error))
   }
 
   /** The call for a release that the state machine has queued, or is about to. The arguments apply only if it is new. */

@@ -143,24 +143,22 @@ export class JobLoop<T> {
     const failure = this.#failure
     if (failure === null) return { ran: false, value: undefined }
     // A queue that retries the call would otherwise log only a success.
-    if (this.#args.attempts === undefined)
-      this.#deps.warn(
-        `skipped ${this.#args.name}, whose run failed on ${failure.holder} with ${failure.error}; set attempts to repeat a failed run`,
-      )
+    if (this.#args.attempts === undefined) this.#deps.warn(describeSkip(this.#args.name, failure, 'attempts'))
     return { ran: false, value: undefined, failure }
   }
 }
 
-export const unreportedSuccess = (name: string, error: unknown): string =>
-  `${name} succeeded, but may be recorded as expired, because its release failed: ${(error as Error).message}`
+/** The warning for a caller that skips a job whose run has failed. `option` is what that caller would set. */
+export const describeSkip = (name: string, failure: Pick<JobHeld, 'holder' | 'error'>, option: string): string =>
+  `skipped ${name}, whose run failed on ${failure.holder} with ${failure.error}; set ${option} to repeat a failed run`
 
 /** The process may exit next, and without its release the run would count as a crash. Never rejects. */
-async function waitForReport({ timeoutMs, warn }: JobDeps, grant: Grant): Promise<void> {
-  if (!grant.outcomes?.hasSucceeded || grant.state.request !== 'release') return
+async function waitForReport({ timeoutMs }: JobDeps, grant: Grant): Promise<void> {
+  if (!grant.outcomes?.isJobDone || grant.state.request !== 'release') return
   await grant
     .releaseCall(null)
     .wait({ timeoutMs })
-    .catch((error: unknown) => warn(unreportedSuccess(grant.info.name, error)))
+    .catch((error: LeaseholdError) => grant.warnOfFailedRelease(error))
 }
 
 /** Repeats a release that was sent before the work ended, now with the outcome. Never rejects. */
@@ -194,7 +192,13 @@ export async function runAndLog<T>(
   const isCutShort = reason instanceof LeaseLostError && (!wasGivenUp(reason) || grant.state.handle === 'closed')
   if (!isCutShort) outcomes?.succeeded()
   else outcomes?.failed(hasTimedOut(signal) ? TIMEOUT : causeOf(reason, deps.recordErrorMessages))
-  // Without attempts, a run that ends after `renewFor` but under its lease returns its result.
   if (isCutShort && outcomes?.recorded?.window) throw reason
   return result
+}
+
+/** Without attempts, a run that ends after `renewFor` but under its lease returns its result, so only this shows its failure. */
+export function warnIfFailed({ warn }: JobDeps, { info, outcomes }: Grant): void {
+  if (!outcomes?.cause) return
+  const why = outcomes.cause === TIMEOUT ? 'it outlasted renewFor or its lease' : outcomes.cause.error
+  warn(`${info.name} returned, but its run is recorded as failed: ${why}`)
 }

@@ -319,7 +319,7 @@ export class Lease implements AsyncDisposable {
     const grant = this.#grant
     grant.expireIfDue()
     const before = grant.state
-    const reply = await grant.release(callOptions).catch(() => 'noReply' as const)
+    const reply = await grant.releaseAfterWork(callOptions)
     const reason = failureOfFinish(before, this.#handle.generation, reply)
     if (reason !== null) throw reason === this.lost ? this.#handle.lost : grant.errorFor(reason)
   }
@@ -371,7 +371,7 @@ export class Lease implements AsyncDisposable {
 
   /** Releases the lease. Waits at most 2 s and never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#grant.release({ timeoutMs: DISPOSE_MS }).catch(() => {})
+    await this.#grant.releaseAfterWork({ timeoutMs: DISPOSE_MS })
   }
 
   #checkOpen(): void {

@@ -68,9 +68,14 @@ export class OutcomeLog {
     return this.#releasedRuns !== null && this.#releasedRuns < this.#runs
   }
 
-  /** Whether the latest run or round succeeded. */
-  get hasSucceeded(): boolean {
-    return this.#runs > 0 && this.#failures === 0
+  /** Whether this is a job's run that has succeeded. Without its release, it would be recorded as expired. */
+  get isJobDone(): boolean {
+    return this.#start.record === 'job' && this.#runs > 0 && this.#failures === 0
+  }
+
+  /** Null unless the latest run or round failed. */
+  get cause(): FailureCause | null {
+    return this.#cause
   }
 
   succeeded(): void {

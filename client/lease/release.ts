@@ -1,7 +1,7 @@
 /**
- * The request that releases a grant. It is retried until the cluster replies or the TTL has passed, even after its callers
- * have stopped waiting, so that one lost message does not leave an unused lease held. It keeps the process alive only
- * while a caller waits.
+ * The request that releases a grant. It is retried until the cluster replies or `releaseForMs` has passed, even after its
+ * callers have stopped waiting, so that one lost message neither leaves an unused lease held nor loses an outcome. It keeps
+ * the process alive only while a caller waits.
  */
 
 import {
@@ -29,15 +29,27 @@ import type { OutcomeLog } from './outcome-log.js'
 
 /** `await using` and `close()` wait no longer than this for a release. */
 export const DISPOSE_MS = 2_000
+/** Leases do not expire while the cluster is down, so an outcome can still be recorded after an outage of this length. */
+const OUTAGE_MS_MAX = 600_000
 
 export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
   readonly wheel: TimerWheel
+  readonly warn: (detail: string) => void
 }
 
 interface Released {
   readonly info: GrantInfo
   readonly keepUntilMs: number | null
   readonly outcomes: OutcomeLog | null
+}
+
+export const releaseForMs = ({ info, outcomes }: Released): number =>
+  info.ttlMs + (outcomes === null ? 0 : OUTAGE_MS_MAX)
+
+/** The warning for a caller that stops waiting for the release after its work. */
+export function describeFailedRelease({ info, outcomes }: Released, { message }: Error): string {
+  const risk = outcomes?.isJobDone ? '; the job succeeded, but may be recorded as expired' : ''
+  return `could not release ${info.name}, which may stay held until it expires: ${message}${risk}`
 }
 
 /** Null on success. Otherwise, why the grant had already ended. */
@@ -70,7 +82,7 @@ export class ReleaseCall extends Call {
     this.#deps = deps
     this.#grant = grant
     this.#exit = exit
-    this.#retryForMs = Math.max(grant.info.ttlMs, options?.timeoutMs ?? DISPOSE_MS)
+    this.#retryForMs = Math.max(releaseForMs(grant), options?.timeoutMs ?? DISPOSE_MS)
     this.#onEnd = onEnd
     this.op = grant.info.worker === undefined ? OP.release : OP.workerLeave
     this.criticality = options?.criticality ?? null
@@ -131,6 +143,9 @@ export class ReleaseCall extends Call {
   }
 
   #ended(result: ReleaseResult): void {
+    const { info, outcomes } = this.#grant
+    if (result === 'expired' && outcomes?.isJobDone)
+      this.#deps.warn(`${info.name} succeeded, but is recorded as expired, because its release arrived too late`)
     this.#resolve(result)
     this.#onEnd({ type: 'answered', reason: result ?? 'released' })
   }

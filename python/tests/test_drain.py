@@ -307,7 +307,8 @@ class DeadlineTest(DrainCase):
         self.assertEqual([future.exception(HANG) for future in futures], [None] * 6)
         self.assertEqual(self.held(*"abcdef"), ["c"])
         self.assertLessEqual(self.member.lease(self.name + "c")["remainingMs"], 300_000)
-        [warning] = logs.output
+        warning, failed_run = logs.output
+        self.assertIn(f"{self.name}c returned, but its run is recorded as failed", failed_run)
         for kind, suffix in zip(
             ["block", "lead", "job", "partitions", "block", "block", "lease"], "abcdefg", strict=True
         ):

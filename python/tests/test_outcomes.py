@@ -121,9 +121,25 @@ class Jobs(OutcomeCase):
         def work(lease):
             return lease.wait_lost(HANG) and "late"
 
-        self.assertEqual(self.once(work, at_least=0, renew_for=0.01).value, "late")
+        with self.assertLogs("leasehold") as logs:
+            self.assertEqual(self.once(work, at_least=0, renew_for=0.01).value, "late")
+        self.assertIn("returned, but its run is recorded as failed: it outlasted renew_for", logs.output[0])
         self.fails("LEASE_LOST", self.once, work, renew_for=0.01, attempts=1)
         self.assertEqual(self.outcome(), (2, "timeout", False))
+
+    def test_an_outcome_is_reported_in_the_background_after_an_outage(self):
+        down = threading.Event()
+
+        def handle(request):
+            return problem(503, "NO_QUORUM", retryable=True) if down.is_set() else forward(self.member, request)
+
+        self.client = self.connect(Stub(self, handle, close_after_response=True).url)
+        with self.assertLogs("leasehold") as logs:
+            self.assertRaises(OperationalError, self.once, lambda lease: down.set() or fail())
+        self.assertIn("could not release", logs.output[0])
+        self.assertEqual(self.outcome(), (0, None, False))
+        down.clear()
+        until(lambda: self.outcome() == (1, "OperationalError 28P01", False))
 
     def test_invalid_options(self):
         for option, values in {"attempts": [0, 101, 2.0, True], "expect_every": [0.5, "401d"]}.items():

@@ -158,10 +158,12 @@ class SimulatedTest(Case):
     def test_a_slow_clock_shortens_later_grants_and_a_lagging_cluster_does_not_extend_them(self):
         for rate, low, high in ((1.08, 8.9, 9.15), (1, 9.847, 9.849), (0.5, 9.847, 9.849)):
             lease = self.acquire(clusterMs=0)
-            for second in range(1, 30):
-                self.sleep(1)
-                self.grant("renew", clusterMs=int(second * 1000 * rate))
-                lease.renew()
+            with mock.patch.object(_clock.log, "warning") as warning:
+                for second in range(1, 30):
+                    self.sleep(1)
+                    self.grant("renew", clusterMs=int(second * 1000 * rate))
+                    lease.renew()
+            self.assertEqual(warning.call_count, rate > 1)
             self.assertTrue(low < lease.remaining < high, (rate, lease.remaining))
 
 

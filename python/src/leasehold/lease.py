@@ -353,6 +353,8 @@ class Grant:
         # An expiry while the release was in flight came after the work.
         if self._kept and (reason := reply.body.get("reason", "released")) not in ("released", "expired"):
             self._kept, self._reason = False, reason
+        if reply.body.get("reason") == "expired" and self.outcomes is not None and self.outcomes.is_job_done:
+            log.warning("%s succeeded, but is recorded as expired, because its release arrived too late", self.name)
         self._ended_on_cluster = True
         return self._kept
 
@@ -362,7 +364,7 @@ class Grant:
         call.current_fields, call.final, call.background = self._keep_fields, ("UPGRADE_PENDING",), background
         if self.outcomes is not None:
             call.optional_fields = self.outcomes.for_release
-        return await self.transport.clean_up(call, min(timeout, self.transport.timeout))
+        return await self.transport.clean_up(call, min(timeout, self.transport.timeout), self.ttl)
 
     def _keep_fields(self) -> dict[str, int | None]:
         left = self.keep_until - time.monotonic()
@@ -373,6 +375,12 @@ class Grant:
         self.keep_until = -math.inf
         return await self.release()
 
+    def warn_of_failed_release(self, error: LeaseholdError) -> None:
+        message = "could not release %s, which may stay held until it expires: %s"
+        if self.outcomes is not None and self.outcomes.is_job_done:
+            message += "; the job succeeded, but may be recorded as expired"
+        log.warning(message, self.name, error)
+
     async def finish(self, report_loss: bool) -> None:
         """Releases after the work. With `report_loss`, raises if the lease ended before the work did."""
         self.watch.end_work()
@@ -381,7 +389,7 @@ class Grant:
                 # An exception, such as a cancellation, is not held up for a whole timeout.
                 await self.release(math.inf if report_loss else CLEANUP_TIMEOUT)
         except LeaseholdError as failure:
-            log.warning("could not release %s, which may stay held until it expires: %s", self.name, failure)
+            self.warn_of_failed_release(failure)
         except asyncio.CancelledError:
             self._finished = True  # The release is done, or continues in a task of its own.
             raise

@@ -16,7 +16,7 @@ from typing import Any, Generic, TypeVar
 from ._assignable import assignable
 from ._config.checks import Duration, check_integer, check_name, check_seconds, log
 from ._config.plain import plain
-from ._leases.outcomes import Recording
+from ._leases.outcomes import TIMEOUT, Recording
 from ._leases.watch import Work, check_renew_for
 from ._runtime.callbacks import WrongKindError
 from ._runtime.core import lock
@@ -188,6 +188,9 @@ class _Job(Generic[T]):
         try:
             value = await self._run_and_log(grant)
             await grant.finish(report_loss=True)
+            if grant.outcomes is not None and (cause := grant.outcomes.cause):
+                why = "it outlasted renew_for or its lease" if cause is TIMEOUT else cause.error
+                log.warning("%s returned, but its run is recorded as failed: %s", self._name, why)
             return RunResult(ran=True, value=value)
         except Exception as error:
             if recording.window == 0 or attempt >= (recording.attempts or 1) or self._ends_call(error):

@@ -23,7 +23,7 @@ export const run = command({
       format: 'ttl',
       help: 'keep the lease for at least this long, even if the command exits sooner',
     },
-    'skip-held': { type: 'boolean', help: 'if the lease is already held, exit 0 silently without running the command' },
+    'skip-held': { type: 'boolean', help: 'if the lease is already held, exit 0 without running the command' },
     attempts: {
       type: 'integer',
       min: 1,

@@ -4,7 +4,7 @@
  * the lease, and the lease outlives the command only with `--at-least`.
  */
 import { JobFailedError, type Lease, LeaseHeldError, LeaseholdError } from '@leasehold/client'
-import { CommandClient, grantOf, type JobOptions } from '@leasehold/client/internals'
+import { CommandClient, describeSkip, grantOf, JobHeldError, type JobOptions } from '@leasehold/client/internals'
 import { readCredential } from '../api/credential.js'
 import { checkKeyPair } from '../api/tls.js'
 import { defaultName } from '../flags/client.js'
@@ -85,7 +85,10 @@ async function runOnce(options: RunOptions, context: RunContext): Promise<ExitSt
     const why = 'it needs every member on 0.6.0 or later, and room for a record'
     io.err(`leasehold: --expect-every has no effect for ${name}: ${why}\n`)
   }
-  return (await runCommand(lease, options, context)).status
+  const { status, error } = await runCommand(lease, options, context)
+  if (error !== null && status.code === 0 && grantOf(lease).outcomes !== null)
+    io.err(`leasehold: the command exited with 0, but the run of ${name} is recorded as failed: ${error}\n`)
+  return status
 }
 
 async function runWithAttempts(options: RunOptions, context: RunContext): Promise<ExitStatus> {
@@ -117,6 +120,8 @@ async function reportNotRun(error: unknown, options: RunOptions, interruption: I
   if (error instanceof JobFailedError) return fail(EXIT_RUN.jobFailed, printable(error.message))
   if (!(error instanceof LeaseholdError || error instanceof AttemptFailed)) throw error
   const { by } = interruption
+  if (error instanceof JobHeldError && error.job.error !== null)
+    io.err(`leasehold: ${printable(describeSkip(name, error.job, '--attempts'))}\n`)
   if (skipHeld && error instanceof LeaseHeldError && by === null) return exitedWith(0)
   const message = `${name} not acquired: ${by === null ? withFlagNames(error.message) : `interrupted by ${by}`}`
   if (error instanceof LeaseholdError && (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN'))

@@ -5,7 +5,7 @@ import type { CommandClient } from '@leasehold/client/internals'
 import { LIMITS } from '@leasehold/protocol'
 import { isGranted } from './is-granted.js'
 
-/** Timeout of the release. If it fails, the lease expires by itself. */
+/** The longest wait for the release, unless it reports a success. */
 const RELEASE_MS_MAX = 2_000
 /** A lease that would expire at most this much too late is left unchanged. */
 const LATE_MS = 500
@@ -14,14 +14,21 @@ const QUEUED_MS = { max: 2_000, poll: 20 } as const
 
 /**
  * Releases the lease with its outcome, and keeps it held for `keepMs` if that is positive. Returns false if the lease
- * had already been lost without this process noticing.
+ * had already been lost without this process noticing. `onFailure` receives the error if the release fails.
  */
-export async function releaseLease(client: CommandClient, lease: Lease, keepMs = 0): Promise<boolean> {
+export async function releaseLease(
+  client: CommandClient,
+  lease: Lease,
+  keepMs: number,
+  onFailure: (error: Error) => Promise<void>,
+): Promise<boolean> {
   const keepUntilMs = performance.now() + keepMs
   try {
     return await client.releaseJob(lease, keepMs, RELEASE_MS_MAX)
   } catch (error) {
-    return keepMs > 0 && isUnsupported(error) ? keepByTransfer(client, lease, keepUntilMs - performance.now()) : true
+    if (keepMs > 0 && isUnsupported(error)) return keepByTransfer(client, lease, keepUntilMs - performance.now())
+    await onFailure(error as Error)
+    return true
   }
 }
 

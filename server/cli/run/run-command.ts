@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { resolve } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { type Lease, LeaseLostError } from '@leasehold/client'
-import { type CommandClient, grantOf } from '@leasehold/client/internals'
+import { type CommandClient, describeFailedRelease, grantOf, releaseForMs } from '@leasehold/client/internals'
 import { tlsEnvironment } from '../api/tls.js'
 import type { Env } from '../framework/environment.js'
 import { CommandMonitor, RELINQUISHED_REASONS } from './command-monitor.js'
@@ -15,6 +15,7 @@ import { EXIT_RUN, type RunOptions } from './options.js'
 import { findStopSignal, type Outcome, outcomeOf, RUN_ERRORS, STOP_SIGNALS } from './outcome.js'
 import { ProcessTree, type TreeRoot } from './process-tree.js'
 import { readProcess } from './processes.js'
+import { reportInBackground } from './report.js'
 import type { SignalListener } from './signal-relay.js'
 import {
   checkCommand,
@@ -67,16 +68,29 @@ export async function runCommand(
   const keepUntilMs = monotonicMs() + atLeastMs
   const { group = 0, session = 0, started = 0 } = readProcess(process.pid) ?? {}
   const root = { mark: randomBytes(8).toString('hex'), group, session, started, pid: 0 }
+  const grant = grantOf(lease)
+  const target = {
+    name,
+    token,
+    url,
+    env: { ...connectionEnvironment(options), LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
+  }
+  const { clusterId } = client
+  const forMs = releaseForMs(grant)
+  const release = (untilMs: number) =>
+    releaseLease(client, lease, untilMs - monotonicMs(), async (error) => {
+      io.err(`leasehold: ${describeFailedRelease(grant, error)}\n`)
+      const outcome = grant.outcomes?.forRelease()
+      if (outcome !== undefined)
+        await reportInBackground({ ...target, clusterId, outcome, keepUntilMs: untilMs }, forMs)
+    })
   // Start the watchdog first, so that the command is never unguarded.
   const watchdog = new Watchdog({
     ...root,
-    name,
-    token,
+    ...target,
     shared: lease.slots > 1,
-    url,
     release: atLeastMs === 0,
-    report: grantOf(lease).outcomes === null ? undefined : { keepUntilMs },
-    env: { ...connectionEnvironment(options), LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
+    report: grant.outcomes === null ? undefined : { keepUntilMs, forMs, clusterId },
   })
   watchdog.reportRemaining(lease.remainingMs())
   try {
@@ -84,7 +98,7 @@ export async function runCommand(
     const { status, held, stoppedBy } = await superviseCommand({ lease, watchdog, root, env }, options, context)
     const isCutShort = stoppedBy !== null
     const error = logOutcome(lease, held ? outcomeOf(status, stoppedBy, atLeastMs > 0) : failed(RUN_ERRORS.lost))
-    const heldToEnd = await releaseLease(client, lease, held ? keepUntilMs - monotonicMs() : 0)
+    const heldToEnd = await release(held ? keepUntilMs : 0)
     if (held && (heldToEnd || (await wasRelinquished(lease, client)))) return { status, error, isCutShort }
     if (held) io.err(`leasehold: ${name} was lost before the command exited\n`)
     return {
@@ -95,7 +109,7 @@ export async function runCommand(
   } catch (error) {
     if (!(error instanceof StartError)) throw error
     logOutcome(lease, failed(error.summary))
-    await releaseLease(client, lease)
+    await release(0)
     io.err(`leasehold: ${error.message}\n`)
     return { status: exitedWith(error.exitCode), error: error.summary, isCutShort: false }
   } finally {

@@ -21,9 +21,11 @@ export interface WatchdogState extends TreeRoot {
   readonly release: boolean
   /**
    * Present if the release can report the run as failed. The lease must then stay held until `keepUntilMs`, on the
-   * `monotonicMs` clock.
+   * `monotonicMs` clock. The report is repeated for `forMs`.
    */
-  readonly report?: { readonly keepUntilMs: number } | undefined
+  readonly report?:
+    | { readonly keepUntilMs: number; readonly forMs: number; readonly clusterId: string | undefined }
+    | undefined
   /** When the lease expires, on the `monotonicMs` clock. */
   readonly endMs: number
 }

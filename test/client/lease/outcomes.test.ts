@@ -1,7 +1,7 @@
 /** What the cluster records about the work of `runOnce()` and `lead()`, as the history shows it. */
 import { once } from 'node:events'
 import type { TestCluster } from '@leasehold/client/testing'
-import { claim, failure } from '../support/assertions.js'
+import { claim, clientWithWarnings, failure } from '../support/assertions.js'
 
 async function outcomesOf(cluster: TestCluster, name: string): Promise<unknown[]> {
   await cluster.advance(500)
@@ -69,4 +69,46 @@ claim('a leader that waited for its lease reports failures, but not its shutdown
   await cluster.advance(4_000)
   await cluster.until(Promise.all([client.close({ drain: '5s' }), leading]))
   t.strictSame(await outcomesOf(cluster, 'leader'), ['RangeError', 'RangeError', 'ok'])
+})
+
+claim('a run that returns but is recorded as failed warns', async (t, cluster) => {
+  const { client, warnings } = clientWithWarnings(cluster)
+  const overrun = client.runOnce('job', { atLeast: '1m', renewFor: '1s' }, (_, signal) => once(signal, 'abort'))
+  t.equal((await cluster.until(overrun)).ran, true)
+  t.match(warnings, [/job returned, but its run is recorded as failed: it outlasted renewFor/])
+  await cluster.until(client.close())
+})
+
+claim('a success is recorded after an outage that outlasts the TTL', async (t, cluster) => {
+  const { client, warnings } = clientWithWarnings(cluster)
+  const run = client.runOnce('job', { atLeast: '1s', attempts: 2 }, () => cluster.stop())
+  t.equal((await cluster.until(run)).ran, true)
+  t.match(warnings.at(-1), /could not release job.*the job succeeded, but may be recorded as expired/)
+  await cluster.advance(120_000)
+  await cluster.start()
+  await cluster.advance(15_000)
+  t.strictSame(await outcomesOf(cluster, 'job'), ['ok'])
+  await cluster.until(client.close())
+})
+
+claim('a success that arrives after the expiry warns', async (t, cluster) => {
+  const { client, warnings } = clientWithWarnings(cluster, '1m')
+  const run = client.runOnce('job', { atLeast: '1s' }, () => cluster.network.partition())
+  await cluster.advance(15_000)
+  cluster.network.heal()
+  t.equal((await cluster.until(run)).ran, true)
+  t.match(warnings, [/job succeeded, but is recorded as expired/])
+  t.strictSame(await outcomesOf(cluster, 'job'), ['expired'])
+  await cluster.until(client.close())
+})
+
+claim('a release after the work that gets no reply warns once', async (t, cluster) => {
+  const { client, warnings } = clientWithWarnings(cluster)
+  const lease = await cluster.until(client.acquire('lock', { ttl: '1m' }))
+  cluster.network.partition()
+  await cluster.until(lease.finish())
+  await cluster.until(lease[Symbol.asyncDispose]())
+  t.match(warnings, [/could not release lock, which may stay held until it expires/])
+  cluster.network.heal()
+  await cluster.until(client.close())
 })

@@ -1,6 +1,6 @@
 /** Work that fails in ways that hide whether the worker or the partition is at fault. */
 import { once } from 'node:events'
-import { createClient } from '@leasehold/client'
+import { clientWithWarnings } from '../support/assertions.js'
 import { hang, testFleet } from './fleet.js'
 
 const fail = (): Promise<never> => Promise.reject(new Error('failed'))
@@ -105,16 +105,8 @@ testFleet('the wait after a crash is logged once, and does not go to onError', a
   await fleet.start(2, { count: 2 })
   fleet.workers[1]!.machine.kill()
   await cluster.advance(15_000)
-  const [machine, warnings, errors] = [cluster.machine(), [] as string[], [] as unknown[]]
-  const client = createClient(
-    { endpoints: ['http://member.test:7420'] },
-    {
-      clocks: machine.clocks(),
-      dial: cluster.network.dialler(machine, () => cluster.member),
-      randomBytes: (count) => cluster.random.bytes(count),
-      warn: (warning) => warnings.push(warning),
-    },
-  )
+  const { client, warnings } = clientWithWarnings(cluster)
+  const errors: unknown[] = []
   await cluster.until(client.partitions('orders', { count: 2, onError: (error) => errors.push(error) }, () => 'stop'))
   await cluster.until(client.close())
   const wait = 'partitions of orders: this worker stands by: a worker has just crashed, so new ones join after 20 s'

@@ -1,6 +1,7 @@
 /** Helpers for client tests: expected rejections, and tests that run against an in-memory cluster. */
-import type { LeaseholdError } from '@leasehold/client'
+import { type Client, createClient, type LeaseholdError } from '@leasehold/client'
 import { createTestCluster, type TestCluster } from '@leasehold/client/testing'
+import type { Duration } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 
 /** Resolves with the promise's rejection reason. Rejects if the promise resolves. */
@@ -29,4 +30,19 @@ export function claim(name: string, check: (t: Test, cluster: TestCluster) => Pr
 export function captureWarnings(t: Test, warnings: string[] = []): string[] {
   t.capture(process, 'emitWarning', (warning) => void warnings.push(String(warning)))
   return warnings
+}
+
+/** A client of the cluster that collects its warnings. Those of `cluster.client()` are dropped. The test must close it. */
+export function clientWithWarnings(cluster: TestCluster, timeout?: Duration): { client: Client; warnings: string[] } {
+  const [machine, warnings] = [cluster.machine(), [] as string[]]
+  const client = createClient(
+    { endpoints: ['http://member.test:7420'], timeout },
+    {
+      clocks: machine.clocks(),
+      dial: cluster.network.dialler(machine, () => cluster.member),
+      randomBytes: (count) => cluster.random.bytes(count),
+      warn: (warning) => warnings.push(warning),
+    },
+  )
+  return { client, warnings }
 }

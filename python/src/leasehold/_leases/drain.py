@@ -154,7 +154,7 @@ class Drain:
             if (left := self._finish_by - time.monotonic()) > 0:
                 run(grant.release(left, background=True))
         except LeaseholdError as failure:
-            log.warning("could not release %s, which may stay held until it expires: %s", grant.name, failure)
+            grant.warn_of_failed_release(failure)
 
 
 _unfinished: set[Drain] = set()

@@ -130,6 +130,17 @@ class OutcomeLog:
         """Whether work ended after the release was sent, as when it releases its own lease."""
         return self._released_runs is not None and self._released_runs < self._totals[0]
 
+    @property
+    def is_job_done(self) -> bool:
+        """Whether this is a job's run that has succeeded. Without its release, it would be recorded as expired."""
+        runs, failures, _ = self._totals
+        return self._start["record"] == "job" and runs > 0 and failures == 0
+
+    @property
+    def cause(self) -> Cause | None:
+        """None unless the latest run or round failed."""
+        return self._totals[2]
+
     def note_grant(self, body: dict[str, Any]) -> None:
         if self.recorded is None and (row := body.get("recorded")):
             cause = row.get("backoffCause") or infer_backoff_cause(row["failures"], row["backoffMs"])

@@ -7,6 +7,7 @@ import sys
 import time
 from dataclasses import dataclass
 
+from .._config.checks import log
 from .core import lock
 
 DRIFT_MIN = 0.015
@@ -54,6 +55,8 @@ class Clock:
         self._wall_offset = math.inf
         self._newest = -1.0
         self._windows = (_Window(1.0), _Window(10.0))
+        self._lasting_slowness = 0.0  # That of the last two long windows.
+        self._has_warned = False
 
     def now(self) -> float:
         # The two readings of the uptime keep a preempted thread from being mistaken for a step.
@@ -78,7 +81,15 @@ class Clock:
                 self._observe(sent, cluster_ms / 1000)
             short, long = self._windows
             slowness = max(short.slowness, short.previous_slowness, long.slowness, long.previous_slowness)
-            return sent + validity_ms(remaining_ms, max(self._drift, slowness + _NORMAL_DRIFT)) / 1000
+            warns = not self._has_warned and self._lasting_slowness > _NORMAL_DRIFT
+            self._has_warned = self._has_warned or warns
+        if warns:
+            log.warning(
+                "this machine's clocks run %.1f%% slower than the cluster's, so leases are shortened to match. "
+                "Limit clock slewing to 0.5%% (chrony: maxslewrate 5000)",
+                100 * self._lasting_slowness,
+            )
+        return sent + validity_ms(remaining_ms, max(self._drift, slowness + _NORMAL_DRIFT)) / 1000
 
     def _observe(self, sent: float, cluster: float) -> None:
         """If cluster time advanced more than local time since an earlier request was sent, local clocks are slow."""
@@ -93,5 +104,7 @@ class Clock:
             if elapsed >= 1:
                 window.slowness = max(window.slowness, min(window.lag / elapsed, _SLEW_MAX))
             if elapsed >= window.length:
+                if window is self._windows[1]:
+                    self._lasting_slowness = min(window.previous_slowness, window.slowness)
                 window.previous_slowness, window.slowness, window.lag = window.slowness, 0.0, 0.0
                 window.start, window.cluster_start = sent + lag, cluster

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Literal, Protocol, TypeVar
 
 from .._runtime.core import Runtime, lock
-from ..errors import closed_error
+from ..errors import LeaseholdError, closed_error
 from .call import Abort
 
 T = TypeVar("T")
@@ -49,6 +49,8 @@ class Held(Protocol):
     def remaining(self) -> float: ...
 
     def signal_loss(self) -> None: ...
+
+    def warn_of_failed_release(self, error: LeaseholdError) -> None: ...
 
     async def release(self, timeout: float, background: bool) -> bool: ...
 

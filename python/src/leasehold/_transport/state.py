@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 import socket
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from collections.abc import Callable
 
 from .._config.endpoint import Endpoint
@@ -15,13 +15,12 @@ from .._runtime.core import Runtime, current_pid, lock
 from ..errors import closed_error
 from .activity import Activity
 from .backoff import RetryBudget
-from .call import Call
+from .cleanups import Cleanups
 from .connection_limits import ConnectionLimits
 from .connections import Connections
 from .refunds import Refunds
 from .sequences import Sequences, sequences_of
 
-CLEANUPS_MAX = 4096
 _WRITE_TIMEOUT_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
 WRITE_TIMEOUT_MAX = 10.0
 
@@ -48,7 +47,7 @@ class ProcessState:
         self.default_holder = f"{socket.gethostname()}:{self.pid}"
         self.limits = ConnectionLimits()
         self.connections = Connections(endpoints, self.limits)
-        self.cleanups: deque[Call] = deque(maxlen=CLEANUPS_MAX)
+        self.cleanups = Cleanups()
         self.activity = Activity()
         self.refunds = Refunds(len(endpoints))
         self.budget = RetryBudget()

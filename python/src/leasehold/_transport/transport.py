@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import time
 from collections.abc import Hashable
+from dataclasses import replace
 
-from .._runtime.core import Runtime, lock
+from .._runtime.core import Runtime, lock, run
 from ..errors import LeaseholdError
 from .call import Call, Reply
+from .cleanups import CLEANUPS_MAX
 from .first_attempt import send_first
 from .retries import send
 from .sending import Wait
-from .state import CLEANUPS_MAX, ClientState
+from .state import ClientState
 
 CLEANUP_TIMEOUT = 2.0
+
+
+def _may_succeed_later(result: Reply | LeaseholdError) -> bool:
+    return isinstance(result, LeaseholdError) and result.retryable
 
 
 class Transport(ClientState):
@@ -51,29 +57,38 @@ class Transport(ClientState):
             limits.remove_waiter(wait.waiter, target)  # A signal handler may have interrupted the first.
             raise
 
-    async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
-        """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
+    async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT, ttl: float = 0.0) -> Reply | LeaseholdError:
+        """Sends a release or a cancel, even after task cancellation or `close`.
+
+        If that fails, it is repeated in the background for as long as a lease with this `ttl` may last, and by `flush`.
+        """
 
         async def send_once(timeout: float) -> Reply | LeaseholdError:
-            try:
-                reply = await self.send(call, timeout, cleanup=True)
-            except LeaseholdError as error:
-                if error.retryable:
-                    self.state.cleanups.append(call)
-                return error
-            if reply.code is None and call.on_success is not None:
-                call.on_success()
-            return reply
+            result = await self._send_cleanup(call, timeout)
+            if _may_succeed_later(result):
+                self.state.cleanups.add(call, ttl, self._repeat_cleanup)
+            return result
 
         return await (Runtime() if call.background else self.runtime).complete(send_once, timeout, CLEANUP_TIMEOUT)
 
+    async def _send_cleanup(self, call: Call, timeout: float) -> Reply | LeaseholdError:
+        try:
+            reply = await self.send(call, timeout, cleanup=True)
+        except LeaseholdError as error:
+            return error
+        if reply.code is None and call.on_success is not None:
+            call.on_success()
+        return reply
+
+    def _repeat_cleanup(self, call: Call) -> bool:
+        """Sends a copy, because `flush` may send the call meanwhile."""
+        copy = replace(call, headers=dict(call.headers), background=True, operation=None)
+        return not _may_succeed_later(run(self._send_cleanup(copy, CLEANUP_TIMEOUT)))
+
     async def flush(self, limit: int = CLEANUPS_MAX, background: bool = False) -> None:
         """Repeats the cleanups that failed, until one fails again."""
-        cleanups = self.state.cleanups
         for _ in range(limit):
-            with lock():
-                call = cleanups.popleft() if cleanups else None
-            if call is None:
+            if (call := self.state.cleanups.pop()) is None:
                 return
             call.background = background
             if isinstance(await self.clean_up(call), LeaseholdError):
@@ -91,4 +106,5 @@ class Transport(ClientState):
         """The last step of closing. From now on, only cleanups are sent."""
         with lock():
             self.disconnected = True
+            self.state.cleanups.stop()
             self.state.connections.close()

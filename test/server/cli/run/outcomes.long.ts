@@ -4,6 +4,7 @@ import { closeSync, copyFileSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import t from '#tap'
 import { inProcess, MAIN, type Server, scratch, serving } from '../../../support/process.js'
+import { ProcessCluster } from '../../../support/process-cluster.js'
 import { waitFor } from '../../../support/until.js'
 import { Runs } from '../support/runs.js'
 
@@ -69,7 +70,7 @@ t.test('a signal to run fails a scheduled job, but not a daemon', async (t) => {
   t.match(await runs.job('daemon'), { status: 'ok', failures: 0, lastSuccess: null, lastError: null })
   t.equal((await signaled('cut', KEPT, SLEEP, 'SIGTERM')).signal, 'SIGTERM')
   t.match(await runs.job('cut'), failedWith('signal SIGTERM'))
-  t.equal((await signaled('graceful', KEPT, graceful, 'SIGTERM')).code, 0)
+  t.match(await signaled('graceful', KEPT, graceful, 'SIGTERM'), { code: 0, err: /recorded as failed: interrupted/ })
   t.match(await runs.job('graceful'), failedWith('interrupted by SIGTERM'))
   await signaled('reloaded', [], `trap 'exit 9' HUP; ${LOOP}`, 'SIGHUP')
   t.match(await runs.job('reloaded'), failedWith('exit 9'), 'a reload does not hide a crash')
@@ -82,6 +83,24 @@ t.test('the watchdog reports a killed run as failed', async (t) => {
   await signaled('killed-kept', KEPT, SLEEP, 'SIGKILL')
   t.match(await runs.job('killed-kept'), failedWith('run killed'))
   t.ok(await isKept('killed-kept'))
+})
+
+t.test('an outcome reaches a server that is down until run has exited', async (t) => {
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('n1')
+  const on = new Runs(() => ({ ...server, url: cluster.url('n1') }))
+  const failing = on.start('failing', KEPT, 'sh', '-c', `trap 'exit 3' USR1; ${LOOP}`)
+  const killed = on.start('killed', [], 'sh', '-c', SLEEP)
+  await Promise.all([failing, killed].map((run) => run.waitForOutput('ready')))
+  await cluster.kill('n1')
+  failing.child.kill('SIGUSR1')
+  killed.child.kill('SIGKILL')
+  t.match(await failing.done, { code: 3, err: /could not release failing/ })
+  await killed.done
+  await cluster.serve('n1')
+  for (const [name, error] of Object.entries({ failing: 'exit 3', killed: 'run killed' }))
+    t.equal((await waitFor(`${name} has an error`, async () => (await on.job(name))?.lastError)).error, error)
+  t.ok(await isKept('failing', on))
 })
 
 t.test('a command that releases the lease itself still has an outcome', async (t) => {
@@ -100,10 +119,12 @@ t.test('the expiry of a kept lease is no failure', async (t) => {
   t.notOk((await runs.history('kept')).some(({ type }) => type === 'transferred'))
 })
 
-t.test('--skip-held is silent after a failed run', async (t) => {
-  await runs.start('skipped', KEPT, 'false').done
-  const { code, out, err } = await runs.start('skipped', [...KEPT, '--skip-held'], 'echo', 'ran').done
-  t.strictSame([code, out, err], [0, '', ''])
+t.test('--skip-held warns only after a failed run', async (t) => {
+  for (const [command, err] of Object.entries({ true: '', false: /run failed on a with exit 1; set --attempts/ })) {
+    await runs.start(`skipped-${command}`, [...KEPT, '--holder', 'a'], command).done
+    const skipped = await runs.start(`skipped-${command}`, [...KEPT, '--skip-held'], 'echo', 'ran').done
+    t.match(skipped, { code: 0, out: '', err })
+  }
 })
 
 t.test('the command gets the client name only if one was given', async (t) => {

@@ -1,0 +1,82 @@
+/** Sends the release that carries a run's outcome, from a process other than `leasehold run`. */
+import { spawn } from 'node:child_process'
+import { stat } from 'node:fs/promises'
+import { fileURLToPath } from 'node:url'
+import type { Report } from '@leasehold/protocol'
+import { credentialReader } from '../api/credential.js'
+import { HttpClient } from '../api/http-client.js'
+import { defaultName } from '../flags/client.js'
+import { CliError, EXIT } from '../framework/command.js'
+import type { Env } from '../framework/environment.js'
+import { parseUrls } from '../framework/value-parsers.js'
+import { monotonicMs } from './watchdog.js'
+
+const TIMEOUT_MS = 10_000
+
+export interface PendingReport {
+  readonly name: string
+  readonly token: number
+  readonly url: string
+  /** The connection settings. */
+  readonly env: Env
+  /** Fencing tokens are unique only within a cluster, and another one may have replaced it. */
+  readonly clusterId?: string | undefined
+  readonly outcome: Report
+  /** The lease must stay held until then, on the `monotonicMs` clock. */
+  readonly keepUntilMs: number
+}
+
+/** `unsupported` is the result at a member that is too old for the request. */
+export async function sendReport(report: PendingReport): Promise<'answered' | 'unsupported' | 'unavailable'> {
+  const { name, token, url, env, clusterId, outcome, keepUntilMs } = report
+  const keepMs = Math.ceil(keepUntilMs - monotonicMs())
+  try {
+    const http = new HttpClient({
+      urls: parseUrls(url),
+      clientName: env.LEASEHOLD_CLIENT ?? defaultName(),
+      timeoutMs: TIMEOUT_MS,
+      signal: new AbortController().signal,
+      credential: credentialReader(env.LEASEHOLD_CREDENTIAL_FILE, env),
+      tls: {
+        ca: env.LEASEHOLD_CA,
+        cert: env.LEASEHOLD_CERT,
+        key: env.LEASEHOLD_CERT_KEY,
+        servername: env.LEASEHOLD_TLS_SERVER_NAME,
+      },
+    })
+    await http.request({
+      method: 'POST',
+      path: `/v1/leases/${encodeURIComponent(name)}/release`,
+      headers: clusterId === undefined ? {} : { 'leasehold-cluster-id': clusterId },
+      body: { token, ...outcome, ...(keepMs > 0 && { keepMs }) },
+      repeatable: true,
+    })
+    return 'answered'
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    if (error.body?.code === 'INVALID_ARGUMENT') return 'unsupported'
+    return error.exitCode === EXIT.unavailable ? 'unavailable' : 'answered'
+  }
+}
+
+/**
+ * Starts a process that repeats the report for `forMs`, or until the cluster replies. It inherits no output, so whoever
+ * reads that of `run` does not wait for it.
+ */
+export async function reportInBackground(report: PendingReport, forMs: number): Promise<void> {
+  const { LEASEHOLD_CREDENTIAL_FILE: file } = report.env
+  // Reading a pipe as the credential file could block that process forever.
+  if (file !== undefined && !(await stat(file).catch(() => null))?.isFile()) return
+  const { NODE_OPTIONS: _, ...env } = process.env
+  const script = fileURLToPath(new URL('./report.child.js', import.meta.url))
+  const child = spawn(process.execPath, [script], {
+    stdio: ['pipe', 'ignore', 'ignore'],
+    detached: true,
+    cwd: '/',
+    env,
+  })
+  child.on('error', () => undefined).unref()
+  child.stdin.on('error', () => undefined)
+  // Not as an argument, because it has the credential.
+  await new Promise<void>((resolve) => child.stdin.end(JSON.stringify({ report, forMs }), resolve))
+}
