@@ -84,9 +84,9 @@ export interface ClientOptions {
    */
   readonly cache?: boolean | undefined
   /**
-   * Whether a client that keeps acquiring leases moves to the leader, if the leader's advertised address is among
-   * `endpoints`. That saves each request a round trip between members. The client stays where it is if it uses quotas,
-   * pools or watches, has a queued acquire, always has calls pending, or was recently rejected as `OVERLOADED`.
+   * Whether a client that keeps acquiring leases or taking from keys moves to the leader, if the leader's advertised
+   * address is among `endpoints`. That saves each request a round trip between members. The client stays where it is
+   * if it uses shared quotas, pools or watches, has a queued request, or was recently rejected as `OVERLOADED`.
    * @defaultValue `true`
    */
   readonly preferLeader?: boolean | undefined

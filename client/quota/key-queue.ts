@@ -183,6 +183,7 @@ export class KeyQueue {
       })
       wheel.start(take.timeout, timeoutMs)
       const { deadlineMs } = take.timeout
+      this.#deps.connections.hold.endIfTooLateFor(deadlineMs)
       this.#rejectHopeless(clocks.monotonicMs())
       this.#peekFor(take)
       this.#lengthChanged()

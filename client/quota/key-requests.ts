@@ -70,7 +70,7 @@ export function sendCounts(
   const take = { mode: TAKE.peek, items: [item] }
   const fields = () => encodeRequest(QUOTA_OPS.take, { take, ...(connections.revision >= revision && counts) })
   const ignore = () => {}
-  const call = new CallbackCall({ op: OP.take, fields, answered: ignore, failed: ignore })
+  const call = new CallbackCall({ op: OP.take, isPerKeyTake: true, fields, answered: ignore, failed: ignore })
   calls.submit(call, clocks.monotonicMs() + COUNTS_REPLY_MS_MAX)
 }
 

@@ -27,12 +27,18 @@ const REQUEST_MS_MIN = 2_000
 
 type Deps = RpcDeps & { readonly connections: ConnectionManager }
 
+/** The takes of this process that wait for the key. */
+interface Queue {
+  readonly size: number
+  earliestDeadlineMs(): number
+}
+
 export const canWait = ({ connections }: Deps): boolean => connections.revision >= WAITING_TAKES_REVISION
 
 /** `result` rejects with ABORTED if the call is canceled before it has one. */
 export class KeyTakeCall extends TakeCall {
   readonly #deps: Deps
-  readonly #queue: { readonly size: number }
+  readonly #queue: Queue
   readonly #sinceMs: number
   #waitMs: number
   #canceled = false
@@ -43,14 +49,7 @@ export class KeyTakeCall extends TakeCall {
   /** How many takes it covers besides the first. */
   batched = 0
 
-  constructor(
-    deps: Deps,
-    queue: { readonly size: number },
-    take: TakeRequest,
-    sinceMs: number,
-    waitMs: number,
-    earlier?: TakeCall,
-  ) {
+  constructor(deps: Deps, queue: Queue, take: TakeRequest, sinceMs: number, waitMs: number, earlier?: TakeCall) {
     super(take, earlier)
     this.#deps = deps
     this.#queue = queue
@@ -123,6 +122,11 @@ export class KeyTakeCall extends TakeCall {
   /** The queue needs each denial for its timeouts, and continues the request itself. */
   override awaitsLaterAttempt(): boolean {
     return false
+  }
+
+  /** Every take in the queue waits for this reply. */
+  override neededByMs(): number {
+    return Math.min(super.neededByMs(), this.#queue.earliestDeadlineMs())
   }
 
   override queuedForMs(): number {

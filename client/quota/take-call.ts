@@ -14,6 +14,7 @@ import {
   TAKE,
   TAKE_COUNTS_REVISION,
   TAKEN,
+  type TakeItem,
   type Taken,
   type TakeRequest,
   USAGE_RECORD_REVISION,
@@ -28,9 +29,12 @@ import type { Admission } from './types.js'
 /** An admission, with what the member adds in reply to ESTIMATED and WITH_USAGE. */
 export type TakeResult = Admission & { readonly estimate?: true; readonly usage?: readonly KeyUsage[] }
 
+const hasKey = ({ key }: TakeItem): boolean => key !== null
+
 export class TakeCall extends Call {
   override readonly op = OP.take
   override readonly paced: boolean = true
+  override readonly isPerKeyTake: boolean
   readonly take: TakeRequest
   readonly result: Promise<TakeResult>
   /** Whether an attempt may have been charged that `result` does not account for. Valid once that has settled. */
@@ -46,6 +50,7 @@ export class TakeCall extends Call {
   constructor(take: TakeRequest, earlier?: TakeCall) {
     super()
     this.take = take
+    this.isPerKeyTake = take.items.every(hasKey)
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve
       this.#reject = reject

@@ -1,4 +1,4 @@
-/** A FIFO queue of the takes that are waiting for one quota or key in this process. Every operation takes constant time. */
+/** A FIFO queue of the takes that are waiting for one quota or key in this process. Every change takes constant time. */
 
 import { CRITICALITY, type Criticality } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
@@ -66,6 +66,14 @@ export class TakeQueue<Request extends TakeRequest<never>> {
     const take = this.#unchecked
     this.#unchecked = take?.newer ?? null
     return take
+  }
+
+  /** When the first of its takes times out. */
+  earliestDeadlineMs(): number {
+    let earliestMs = Number.POSITIVE_INFINITY
+    for (let take = this.first; take !== null; take = take.newer)
+      earliestMs = Math.min(earliestMs, take.timeout.deadlineMs)
+    return earliestMs
   }
 
   /** The highest criticality in the queue, because one draw serves all takes. Null for the client's default. */

@@ -60,6 +60,8 @@ export abstract class Call extends Deadline {
   queued = false
   /** Renewals have their own retry budget. */
   readonly isRenewal: boolean = false
+  /** A take whose items all have keys, which the leader decides. */
+  readonly isPerKeyTake: boolean = false
   /** Is retried even if the client has retries disabled, and waits for retry budget even after OVERLOADED. */
   readonly persistent: boolean = false
   /** An application request: it is paced by a congestion window, and may be throttled under overload. */
@@ -106,6 +108,11 @@ export abstract class Call extends Deadline {
     return 0
   }
 
+  /** When its caller needs the result. A renewal or a retry has no time to spare. */
+  neededByMs(): number {
+    return this.isRenewal || this.attempt > 0 ? Number.NEGATIVE_INFINITY : this.deadlineMs
+  }
+
   /** Whether the cluster may have executed this request, as far as the client knows. */
   get executed(): Executed {
     return this.unresolved > 0 || this.queued ? 'unknown' : 'no'
@@ -133,7 +140,7 @@ export abstract class Call extends Deadline {
 }
 
 type CallbackCallOptions = Pick<Call, 'op' | 'fields' | 'answered' | 'failed'> &
-  Partial<Pick<Call, 'keepAlive' | 'persistent'>>
+  Partial<Pick<Call, 'keepAlive' | 'persistent' | 'isPerKeyTake'>>
 
 /**
  * A call defined by callbacks, for the library's own requests. It belongs to no caller, and by default does not keep the
@@ -142,6 +149,7 @@ type CallbackCallOptions = Pick<Call, 'op' | 'fields' | 'answered' | 'failed'> &
 export class CallbackCall extends Call {
   override readonly op: Op
   override readonly persistent: boolean
+  override readonly isPerKeyTake: boolean
   override readonly fields: Call['fields']
   override readonly answered: Call['answered']
   override readonly failed: Call['failed']
@@ -152,6 +160,7 @@ export class CallbackCall extends Call {
     this.context = NO_CONTEXT
     this.keepAlive = options.keepAlive ?? false
     this.persistent = options.persistent ?? false
+    this.isPerKeyTake = options.isPerKeyTake ?? false
     this.fields = options.fields
     this.answered = options.answered
     this.failed = options.failed

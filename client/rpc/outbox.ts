@@ -86,6 +86,8 @@ export class Outbox {
     this.setState(call, STATE.ready)
     call.queue ??= this.#queueOf(call)
     call.queue.add(call)
+    const { hold } = this.#deps.connections
+    if (hold.isActive) hold.endIfTooLateFor(call.neededByMs())
     this.schedule()
   }
 
@@ -171,6 +173,7 @@ export class Outbox {
       connections.connect()
       return
     }
+    if (connections.hold.isActive) return
     wheel.checkStall()
     const mark = timeline.mark()
     for (const queue of this.#queues) if (queue.size > 0) this.#write(queue, mark)

@@ -175,7 +175,10 @@ export class PendingCalls implements CallTable {
 
   /** Whether the client is waiting for the member to send something unprompted, such as an offer or an event. */
   get awaitsPush(): boolean {
-    if (this.#keepAlive.hasWaiters) return true
+    return this.#keepAlive.hasWaiters || this.#hasQueuedCalls
+  }
+
+  get #hasQueuedCalls(): boolean {
     for (const call of this.#byId.values()) if (call.state === STATE.queued) return true
     return false
   }
@@ -188,7 +191,26 @@ export class PendingCalls implements CallTable {
 
   /** Whether a subscription is open, or a request is queued on the cluster. */
   get attached(): boolean {
-    return this.#reserved.size > 0 || this.awaitsPush
+    return this.#reserved.size > 0 || this.#hasQueuedCalls
+  }
+
+  /** Whether any call has been sent, even if it is now between attempts. */
+  get hasSentCalls(): boolean {
+    for (const call of this.#byId.values()) if (call.attempt > 0) return true
+    return false
+  }
+
+  /** The earliest `neededByMs` of the calls that are waiting to be sent. */
+  get unsentDeadlineMs(): number {
+    let earliestMs = Number.POSITIVE_INFINITY
+    for (const call of this.#byId.values())
+      if (call.state === STATE.ready) earliestMs = Math.min(earliestMs, call.neededByMs())
+    return earliestMs
+  }
+
+  /** Sends the calls that were held back. */
+  flush(): void {
+    this.#outbox.schedule()
   }
 
   /** Whether a take is in flight, which may be charged twice if it is resent, or a call that may not be resent. */
@@ -326,7 +348,7 @@ export class PendingCalls implements CallTable {
     this.#accepted(call, nowMs)
     connections.served()
     this.#remove(call)
-    connections.answered(call.op, call.queued || attempt !== call.attempt ? null : call.sentMs, nowMs)
+    connections.answered(call, call.queued || attempt !== call.attempt ? null : call.sentMs, nowMs)
     if (this.#awaitingBudget.size > 0) this.#resumeAwaitingBudget()
     stats.answered(call, code)
     call.answered(code, fields, mark)

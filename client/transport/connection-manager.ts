@@ -12,7 +12,6 @@ import {
   FIRST_REVISION,
   type Hello,
   LIMITS,
-  type Op,
   type Push,
   type Welcome,
   type WireReply,
@@ -31,8 +30,9 @@ import {
   withOtherSessionId,
 } from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
-import { LeaderFinder } from './leader-finder.js'
+import { type AnsweredCall, LeaderFinder } from './leader-finder.js'
 import { PING_DELAY_MS } from './round-trips.js'
+import { SendHold } from './send-hold.js'
 import type { Socket } from './socket.js'
 import { StandbySockets } from './standby.js'
 
@@ -92,7 +92,12 @@ export interface ConnectionListener {
   awaitsPush(): boolean
   /** Whether nothing is pending except pool subscriptions, so that reconnecting is not urgent. */
   isIdle(): boolean
-  hasCalls(): boolean
+  /** Whether any pending call has been sent. */
+  hasSentCalls(): boolean
+  /** The earliest deadline of the calls that are waiting to be sent. */
+  unsentDeadlineMs(): number
+  /** A `SendHold` has ended. */
+  holdEnded(): void
   /** Whether leaving the member would harm a call in flight. */
   isFailoverCostly(): boolean
   /** Whether a watch is open, or a request is queued on the cluster. */
@@ -138,6 +143,8 @@ export class ConnectionManager {
   generation = 0
   /** Counts the requests that members have executed. */
   servedCount = 0
+  /** While it is active, the connection is open, but new requests wait for a move to the leader. */
+  readonly hold: SendHold
   readonly #deps: ConnectionManagerDeps
   readonly #leaderFinder: LeaderFinder | null = null
   readonly #standby: StandbySockets
@@ -188,14 +195,24 @@ export class ConnectionManager {
   constructor(deps: ConnectionManagerDeps) {
     this.#deps = deps
     this.#standby = new StandbySockets(deps.environment, deps.endpoints, () => this.#failOverToStandby())
+    this.hold = new SendHold(deps.environment.clocks, () => deps.listener.holdEnded())
     if (!deps.preferLeader || deps.endpoints.count === 1) return
-    const { isAttached, hasCalls } = deps.listener
+    const { isAttached, hasSentCalls, unsentDeadlineMs } = deps.listener
+    const longestRoundTripMs = () => this.#current!.roundTrips.longestMs
     const adopt = (connection: Connection, welcome: Welcome) => {
       connection.handOver(this.#events)
       connection.setKeepAlive(this.#keepAlive)
       this.#welcomed(connection, welcome)
     }
-    this.#leaderFinder = new LeaderFinder({ ...deps, isAttached, hasCalls, adopt })
+    this.#leaderFinder = new LeaderFinder({
+      ...deps,
+      hold: this.hold,
+      isAttached,
+      hasSentCalls,
+      unsentDeadlineMs,
+      longestRoundTripMs,
+      adopt,
+    })
   }
 
   /** Whether new requests may be sent. */
@@ -291,9 +308,9 @@ export class ConnectionManager {
   }
 
   /** Records that a request has its result. `sentMs` is null if the time since its sending is not a round trip. */
-  answered(op: Op, sentMs: number | null, nowMs: number): void {
+  answered(call: AnsweredCall, sentMs: number | null, nowMs: number): void {
     if (sentMs !== null) this.#current?.answered(sentMs, nowMs)
-    if (this.open && this.#dialing === null) this.#leaderFinder?.answered(op, sentMs, nowMs)
+    this.#leaderFinder?.answered(call, sentMs, nowMs, this.open && this.#dialing === null)
   }
 
   /** Records an OVERLOADED rejection, or a backlog caused by one. If that continues, tries another member. */
@@ -485,7 +502,7 @@ export class ConnectionManager {
     welcomed: (connection, welcome) => this.#welcomed(connection, welcome),
     replies: (replies) => {
       this.#deps.listener.replies(replies)
-      this.#leaderFinder?.switchIfIdle()
+      this.#leaderFinder?.advanceIfIdle()
     },
     pushes: (pushes) => this.#deps.listener.pushes(pushes),
     poolFrame: (frame) => this.#deps.listener.poolFrame(frame),

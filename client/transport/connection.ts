@@ -74,6 +74,8 @@ export interface HandshakePolicy {
   readonly soleEndpoint: boolean
   /** Provides a socket that is already open, instead of a new one. */
   readonly standby?: Dial | undefined
+  /** Called when the socket is open, and decides when the hello is sent. By default that is at once. */
+  readonly opened?: ((sendHello: () => void) => void) | undefined
   /** Takes over a socket that is still opening at the timeout, and returns the receiver of its further events. */
   readonly adopt?: ((socket: Socket) => SocketEvents) | undefined
 }
@@ -106,7 +108,7 @@ export class Connection {
   constructor(
     environment: TransportEnvironment,
     endpoint: Endpoint,
-    { handshakeMs, waitsInQueue, soleEndpoint, standby, adopt }: HandshakePolicy,
+    { handshakeMs, waitsInQueue, soleEndpoint, standby, opened, adopt }: HandshakePolicy,
     hello: () => Hello,
     owner: ConnectionOwner,
   ) {
@@ -127,7 +129,11 @@ export class Connection {
         this.#adopt = undefined
         if (waitsInQueue) this.#extendHandshake(LINE_WORD_MS)
       },
-      opened: () => (this.#adopter === null ? this.#sendHello() : this.#adopter.opened()),
+      opened: () => {
+        if (this.#adopter !== null) this.#adopter.opened()
+        else if (opened === undefined) this.#sendHello()
+        else if (this.#state === 'dialing') opened(() => this.#sendHello())
+      },
       message: (bytes) => (this.#adopter === null ? this.#message(bytes) : this.#adopter.message(bytes)),
       pong: () => (this.#adopter === null ? this.#pong() : this.#adopter.pong()),
       refused: (code, detail) => {

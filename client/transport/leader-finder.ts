@@ -1,15 +1,17 @@
 /**
- * Moves a client that acquires leases to the leader, which saves each request a round trip between members.
+ * Moves a client that acquires leases or takes from keys to the leader, which saves each request a round trip between
+ * members.
  *
- * A search first asks a member who leads, in a handshake under another session id. Once the leader has confirmed that
- * it leads, the search opens a spare connection to it, which replaces the current one when no call is pending. It gives
- * up if that handshake takes longer than an acquire at the current member.
+ * A search first asks a member who leads, in a handshake under another session id. It gives up if the leader's answer
+ * takes longer than a request at the current member, or if the leader is an older release. Otherwise it opens a spare
+ * connection to the leader. The spare's handshake, and then the switch to it, each wait until no call is in flight.
+ * A client that takes from keys may never have such a moment, so it holds back new calls for both (send-hold.ts).
  *
  * Invariants: only configured endpoints are dialed. A search has one connection at a time and at most four in all. It
- * never delays or fails a call, and its failure only postpones the next search.
+ * never resends or fails a call, and its failure only postpones the next search.
  */
 
-import { type Hello, OP, type Op, type Welcome } from '@leasehold/protocol/core'
+import { FIRST_REVISION, type Hello, OP, type Op, type Welcome } from '@leasehold/protocol/core'
 import type { Timer } from '../time/clocks.js'
 import { jitter } from '../util/backoff.js'
 import { NO_CONTEXT } from '../util/context.js'
@@ -21,6 +23,7 @@ import {
   withOtherSessionId,
 } from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
+import type { SendHold } from './send-hold.js'
 
 /** Searches start one to two times these delays after their cause, so that clients do not move together. */
 const DELAY_MS = {
@@ -28,29 +31,48 @@ const DELAY_MS = {
   first: 1_000,
   /** After a reconnect or a search. It doubles with each search. */
   retry: 5_000,
-  /** After the member rejected the client as OVERLOADED. */
+  /** After the member rejected the client as OVERLOADED. It doubles with each move that ends in an overload. */
   overloaded: 60_000,
   /** The longest retry delay, and the delay once the leader is found: leadership can move without a disconnect. */
   max: 300_000,
 } as const
-/** How long a spare connection waits for a moment without pending calls. */
+/** The most times that the delay after an overload doubles. */
+const OVERLOAD_DOUBLINGS_MAX = 4
+/** How long a spare connection waits for moments without calls in flight. */
 const SPARE_MS = 1_000
-/** A round trip to the leader that is shorter than this never prevents a move. */
+/** A round trip to the leader that is shorter than this, and than this share of the timeout, never prevents a move. */
 const NEARBY_MS = 25
+const NEARBY_TIMEOUT_SHARE = 0.25
 /** A stand-in request number, for independent jitter. */
 const SEARCH_REQUEST = 3
 
-/** Every member does the work for these, so their users stay spread. A move would also forfeit quota allotments. */
+/**
+ * Every member does the work for these, except for per-key takes, so their users stay spread. A move would also forfeit
+ * quota allotments.
+ */
 const SPREAD_OPS: ReadonlySet<Op> = new Set([OP.take, OP.draw, OP.usageTake, OP.poolWatch, OP.workerJoin])
+
+/** A request that has its result. */
+export interface AnsweredCall {
+  readonly op: Op
+  readonly isPerKeyTake: boolean
+  readonly timeoutMs: number
+}
 
 export interface LeaderFinderDeps {
   readonly environment: TransportEnvironment
   readonly endpoints: Endpoints
   readonly seed: number
   readonly hello: () => Hello
+  readonly hold: SendHold
   /** Whether the client has a watch or a queued request, which a move would interrupt. */
   readonly isAttached: () => boolean
-  readonly hasCalls: () => boolean
+  /** Whether a move would have to resend a call. */
+  readonly hasSentCalls: () => boolean
+  /** The earliest deadline of the calls that are waiting to be sent. */
+  readonly unsentDeadlineMs: () => number
+  /** The longest recent round trip to the current member. */
+  readonly longestRoundTripMs: () => number
   /** Takes over the spare connection. */
   readonly adopt: (connection: Connection, welcome: Welcome) => void
 }
@@ -67,14 +89,19 @@ export class LeaderFinder {
   /** The leader, according to the latest handshake. Null if it must be asked for. */
   #leader: Endpoint | null = null
   #connection: Connection | null = null
-  /** Set once `#connection` is a spare that has completed its handshake. */
-  #spare: { readonly welcome: Welcome; readonly expiry: Timer } | null = null
+  /** Set once `#connection` is a spare whose socket is open. `next` waits for a moment without calls in flight. */
+  #spare: { next: (() => void) | null; readonly expiry: Timer } | null = null
   #connectedBefore = false
   #spread = false
-  /** The round trip of the last acquire that was not queued or resent. */
-  #acquireMs = Infinity
+  #takesFromKeys = false
+  /** The round trip of the last acquire or per-key take that was not queued or resent. */
+  #requestMs = Infinity
+  /** The timeout of the request that started the search. */
+  #timeoutMs = Infinity
   #dueMs = 0
   #overloadEndMs = 0
+  /** Moves since the client last found itself settled at the leader. */
+  #moves = 0
   #searches = 0
   #searchedMs = 0
   #jitterCount = 0
@@ -95,11 +122,23 @@ export class LeaderFinder {
     this.#connectedBefore = true
   }
 
-  /** Starts a search if one is due. Only acquires do, so a client that just holds leases stays where it is. */
-  answered(op: Op, sentMs: number | null, nowMs: number): void {
-    if (op === OP.acquire && sentMs !== null) this.#acquireMs = nowMs - sentMs
-    this.#spread ||= SPREAD_OPS.has(op)
-    if (op !== OP.acquire || this.#spread || nowMs < this.#dueMs || nowMs < this.#overloadEndMs) return
+  /**
+   * Starts a search if one is due and `maySearch`. Only acquires and per-key takes do, so a client that just holds
+   * leases stays where it is.
+   */
+  answered(
+    { op, isPerKeyTake, timeoutMs }: AnsweredCall,
+    sentMs: number | null,
+    nowMs: number,
+    maySearch: boolean,
+  ): void {
+    if (op !== OP.acquire && !isPerKeyTake) {
+      this.#spread ||= SPREAD_OPS.has(op)
+      return
+    }
+    this.#takesFromKeys ||= isPerKeyTake
+    if (sentMs !== null) this.#requestMs = nowMs - sentMs
+    if (!maySearch || this.#spread || nowMs < this.#dueMs || nowMs < this.#overloadEndMs) return
     if (this.#current === null || this.#connection !== null) return
     // A stall would be taken for the current member's latency.
     if (this.#deps.isAttached() || this.#deps.environment.stalls.stepMs > NEARBY_MS) {
@@ -108,6 +147,7 @@ export class LeaderFinder {
     }
     if (nowMs - this.#searchedMs >= 3 * DELAY_MS.max) this.#searches = 0
     this.#searchedMs = nowMs
+    this.#timeoutMs = timeoutMs
     this.#searches++
     this.#postpone(this.#retryMs())
     const { endpoints } = this.#deps
@@ -119,14 +159,20 @@ export class LeaderFinder {
   /** The client may be about to leave an overloaded leader, and must not return soon. */
   overloaded(nowMs: number): void {
     this.cancel()
-    this.#overloadEndMs = nowMs + this.#jittered(DELAY_MS.overloaded)
+    const doublings = Math.min(Math.max(0, this.#moves - 1), OVERLOAD_DOUBLINGS_MAX)
+    this.#overloadEndMs = nowMs + this.#jittered(DELAY_MS.overloaded * 2 ** doublings)
   }
 
-  /** Switches to the spare connection, if there is one and nothing would have to be resent. */
-  switchIfIdle(): void {
-    if (this.#spare === null || this.#deps.hasCalls()) return
+  /** Takes the spare connection's next step, if there is one and nothing would have to be resent. */
+  advanceIfIdle(): void {
+    const spare = this.#spare
+    if (spare === null) return
     if (this.#spread || this.#deps.isAttached()) this.cancel()
-    else this.#adopt(this.#spare.welcome)
+    else if (spare.next !== null && !this.#deps.hasSentCalls()) {
+      const { next } = spare
+      spare.next = null
+      next()
+    }
   }
 
   /** Ends the search, if any. */
@@ -138,37 +184,65 @@ export class LeaderFinder {
   /** Asks a member who leads, and follows its answer at most `hops` times. */
   #ask(endpoint: Endpoint, hops: number): void {
     const hello = () => withOtherSessionId(this.#deps.hello())
+    const { endpoints, environment } = this.#deps
+    const monotonicMs = environment.clocks.monotonicMs()
     this.#dial(endpoint, hello, (welcome) => {
+      const roundTripMs = this.#connection!.roundTrips.longestMs - environment.stalls.since({ monotonicMs }).longestMs
       this.cancel()
-      const { endpoints, environment } = this.#deps
       const current = this.#current!
       const leader = endpoints.find(welcome.leaderUrl)
       if (leader === null) return
       if (leader === current.endpoint || (leader === endpoint && welcome.memberId === current.welcome.memberId))
-        this.#postpone(DELAY_MS.max)
-      else if (leader === endpoint) this.#dialSpare(leader)
-      else if (hops > 0 && endpoints.isHealthy(leader, environment.clocks.monotonicMs())) this.#ask(leader, hops - 1)
+        this.#settled()
+      else if (leader !== endpoint) {
+        if (hops > 0 && endpoints.isHealthy(leader, environment.clocks.monotonicMs())) this.#ask(leader, hops - 1)
+      } else if (this.#isNoWorse(welcome, roundTripMs)) this.#dialSpare(leader, roundTripMs)
     })
   }
 
-  #dialSpare(leader: Endpoint): void {
-    const { endpoints, environment, hello } = this.#deps
-    const monotonicMs = environment.clocks.monotonicMs()
-    this.#dial(leader, hello, (welcome) => {
-      const roundTripMs = this.#connection!.roundTrips.longestMs - environment.stalls.since({ monotonicMs }).longestMs
-      // The address is a load balancer after all, and the member has closed the session's older connection.
+  /** The client is at the leader, so earlier searches and moves no longer delay the one after the next failover. */
+  #settled(): void {
+    this.#searches = 0
+    this.#moves = 0
+    this.#postpone(DELAY_MS.max)
+  }
+
+  /** A leader that is older or slower than the current member could fail calls that succeed now. */
+  #isNoWorse({ revision = FIRST_REVISION }: Welcome, roundTripMs: number): boolean {
+    if (revision < (this.#current!.welcome.revision ?? FIRST_REVISION)) return false
+    return roundTripMs <= Math.max(this.#requestMs, Math.min(NEARBY_MS, NEARBY_TIMEOUT_SHARE * this.#timeoutMs))
+  }
+
+  /** The handshake waits too: if the address is a load balancer after all, it may close the current connection. */
+  #dialSpare(leader: Endpoint, roundTripMs: number): void {
+    const { endpoints, environment, hello, hold, longestRoundTripMs, unsentDeadlineMs } = this.#deps
+    const opened = (sendHello: () => void) => {
+      this.#spare = { next: sendHello, expiry: environment.clocks.after(SPARE_MS, () => this.cancel()) }
+      if (this.#takesFromKeys) hold.start(Math.max(longestRoundTripMs(), roundTripMs), unsentDeadlineMs())
+      this.advanceIfIdle()
+    }
+    const welcomed = (welcome: Welcome) => {
+      // The member has closed the session's older connection.
       if (welcome.memberId === this.#current!.welcome.memberId) this.#adopt(welcome)
       else if (endpoints.find(welcome.leaderUrl) !== leader) this.cancel()
-      else if (roundTripMs > Math.max(this.#acquireMs, NEARBY_MS)) this.cancel()
       else {
-        this.#spare = { welcome, expiry: environment.clocks.after(SPARE_MS, () => this.cancel()) }
-        this.switchIfIdle()
+        this.#spare!.next = () => this.#adopt(welcome)
+        this.advanceIfIdle()
       }
-    })
+    }
+    this.#dial(leader, hello, welcomed, opened)
   }
 
-  /** Calls `welcomed` only for a member of this cluster that is not in an older term. */
-  #dial(endpoint: Endpoint, hello: () => Hello, welcomed: (welcome: Welcome) => void): void {
+  /**
+   * Calls `welcomed` only for a member of this cluster that is not in an older term. `opened` decides when the open
+   * socket sends its hello.
+   */
+  #dial(
+    endpoint: Endpoint,
+    hello: () => Hello,
+    welcomed: (welcome: Welcome) => void,
+    opened?: (sendHello: () => void) => void,
+  ): void {
     const { environment } = this.#deps
     const failed = () => {
       endpoint.failedMs = environment.clocks.monotonicMs()
@@ -190,13 +264,15 @@ export class LeaderFinder {
       recovered: ignore,
       rejected: ignore,
     }
-    const policy = { handshakeMs: HANDSHAKE_MS, waitsInQueue: false, soleEndpoint: false }
+    const handshakeMs = opened === undefined ? HANDSHAKE_MS : HANDSHAKE_MS + SPARE_MS
+    const policy = { handshakeMs, waitsInQueue: false, soleEndpoint: false, opened }
     this.#connection = NO_CONTEXT.runInAsyncScope(() => new Connection(environment, endpoint, policy, hello, owner))
   }
 
   #adopt(welcome: Welcome): void {
     const connection = this.#connection!
     this.#release()
+    this.#moves++
     this.#deps.adopt(connection, welcome)
   }
 
@@ -204,6 +280,7 @@ export class LeaderFinder {
     this.#spare?.expiry.cancel()
     this.#spare = null
     this.#connection = null
+    this.#deps.hold.end()
   }
 
   #retryMs(): number {
