@@ -1,5 +1,6 @@
 /** Turns a library's lock or rate limiter into a load's unit, after verifying that it locks or limits. */
-import { randomUUID } from 'node:crypto'
+import { randomInt, randomUUID } from 'node:crypto'
+import type { Client } from '@leasehold/client'
 import type { Unit } from '../load/driver.js'
 import { customerKeys } from '../raw/takes.js'
 
@@ -34,12 +35,23 @@ export async function lockCycles(library: string, lock: Lock): Promise<Unit> {
     )
 }
 
+export async function createQuotas(client: Client): Promise<void> {
+  for (const [name, tokens] of Object.entries(QUOTAS))
+    await client.setQuota(name, { perKey: true, bandwidths: [{ tokens, perMs: WINDOW_MS, burst: tokens }] })
+}
+
+export const leaseholdLimiter =
+  (client: Client): Limiter =>
+  (quota, key) =>
+    client.admit(quota, key).then(({ admitted }) => admitted)
+
 export async function takes(library: string, take: Limiter): Promise<Unit> {
   const key = randomUUID()
   let admitted = 0
   for (let i = 0; i < 2 * QUOTAS.tight; i++) if (await take('tight', key)) admitted++
   if (admitted !== QUOTAS.tight)
     throw new Error(`${library} admitted ${admitted} takes under a limit of ${QUOTAS.tight}`)
-  let next = 0
+  // Clients that run together must not all use the same key at once.
+  let next = randomInt(KEYS.length)
   return (_, done) => void take('open', KEYS[next++ % KEYS.length]!).then(done, () => done(false))
 }

@@ -37,6 +37,7 @@ import { shards } from './shards.js'
 import { slots } from './slots.js'
 import { slowdisk } from './slow-disk.js'
 import { storm } from './storm.js'
+import { takesOnThree } from './takes.js'
 
 export const SCENARIOS: readonly Scenario[] = [
   lease,
@@ -59,6 +60,7 @@ export const SCENARIOS: readonly Scenario[] = [
   peers,
   libraries,
   pythonLibraries,
+  takesOnThree,
   memory,
   quota,
   follower,

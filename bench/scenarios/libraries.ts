@@ -6,7 +6,7 @@ import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { etcd } from '../competitors/etcd.js'
 import { RedisServer, redis } from '../competitors/redis.js'
 import { CLIENT, PAIR } from '../libraries/names.js'
-import { KEYS, type Lock, lockCycles, QUOTAS, TTL_MS, takes, WINDOW_MS } from '../libraries/operations.js'
+import { createQuotas, KEYS, type Lock, leaseholdLimiter, lockCycles, TTL_MS, takes } from '../libraries/operations.js'
 import { etcd3Lock, flexibleLimiter, redisClients, redlockLock } from '../libraries/peers.js'
 import { pythonUnavailable, startPython } from '../libraries/python.js'
 import { BENCH } from '../limits.js'
@@ -69,8 +69,7 @@ async function start(bench: Bench, members: number, onEtcd = false): Promise<Clu
 async function startServers(bench: Bench): Promise<Servers> {
   const member = await start(bench, 1)
   const client = await connect(bench, member)
-  for (const [name, tokens] of Object.entries(QUOTAS))
-    await client.setQuota(name, { perKey: true, bandwidths: [{ tokens, perMs: WINDOW_MS, burst: tokens }] })
+  await createQuotas(client)
   if (!isInstalled(bench, redis)) return { member, client, redisFor: null }
   const lock = bench.own(await RedisServer.start(bench.parent, 1, 'always'))
   const take = bench.own(await RedisServer.start(bench.parent, 1, 'everysec'))
@@ -93,7 +92,7 @@ async function singleLocks(bench: Bench, { member: { pids }, client, redisFor }:
 }
 
 async function limiters(bench: Bench, { member, client, redisFor }: Servers): Promise<Loads[]> {
-  const admit = await takes(CLIENT.admit, (quota, key) => client.admit(quota, key).then(({ admitted }) => admitted))
+  const admit = await takes(CLIENT.admit, leaseholdLimiter(client))
   const group = [inNode(CLIENT.admit, member.pids, admit)]
   if (redisFor === null) return group
   for (const other of await redisClients(bench, redisFor.take.port))

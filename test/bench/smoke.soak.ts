@@ -23,6 +23,10 @@ for (const scenario of ['libraries', 'allowance']) {
   })
 }
 
+t.test('takes runs, and produces a figure for each target', async (t) => {
+  assertHasTargets(t, await runTiny(t, 'takes', { members: 3 }))
+})
+
 t.test('slots runs, and every figure is a number', async (t) => {
   await runTiny(t, 'slots')
 })
