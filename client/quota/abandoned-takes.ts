@@ -7,6 +7,7 @@ import { encodeRequest, OK, OP, QUOTA_OPS, TAKE, type TakeRequest } from '@lease
 import { CallbackCall } from '../rpc/call.js'
 import type { Timer } from '../time/clocks.js'
 import { NO_CONTEXT } from '../util/context.js'
+import { warnOnce } from '../util/unknown-options.js'
 import { knowsAllowances, type MemberDeps } from './allowance-support.js'
 import { type Adjustment, adjustmentArgs, newAdjustmentId } from './key-adjustments.js'
 import { TakeCall } from './take-call.js'
@@ -20,6 +21,7 @@ const LOOKUPS_MAX = 64
 /** Further takes stay charged, if they were. */
 const BACKLOG_MAX = 10_000
 const QUOTAS_MAX = 10_000
+const TOO_LATE = 'the cluster did not respond in time'
 
 type Deps = MemberDeps & { readonly connections: { readonly open: boolean } }
 
@@ -81,8 +83,9 @@ export class AbandonedTakes {
 
   /** Takes over a call that has ended, and that nobody will continue. */
   add(call: TakeCall): void {
-    if (!this.concerns(call) || this.#backlog.length >= BACKLOG_MAX) return
-    this.#backlog.push({ call, untilMs: this.#deps.clocks.monotonicMs() + RETRY_MS })
+    if (!this.concerns(call)) return
+    if (this.#backlog.length >= BACKLOG_MAX) this.#warn(call, 'too many refunds are pending')
+    else this.#backlog.push({ call, untilMs: this.#deps.clocks.monotonicMs() + RETRY_MS })
     this.#advance()
   }
 
@@ -128,7 +131,13 @@ export class AbandonedTakes {
     while (this.#lookups < LOOKUPS_MAX && this.#backlog.length > 0) {
       const { call, untilMs } = this.#backlog.shift()!
       if (untilMs > this.#deps.clocks.monotonicMs()) void this.track(this.#lookUp(call, untilMs))
+      else this.#warn(call, TOO_LATE)
     }
+  }
+
+  #warn({ take }: TakeCall, reason: string): void {
+    const detail = `an abandoned take from ${take.items.map(({ quota }) => quota).join(', ')} may stay charged: ${reason}`
+    warnOnce(this.#deps, detail, detail)
   }
 
   async #lookUp(earlier: TakeCall, untilMs: number): Promise<void> {
@@ -137,12 +146,14 @@ export class AbandonedTakes {
     this.#lookups++
     this.#deps.calls.submit(call, untilMs)
     const admission = await call.result.catch(() => null)
+    if (admission === null && this.#deps.clocks.monotonicMs() >= untilMs) this.#warn(call, TOO_LATE)
     if (admission?.admitted && admission.takenAtMs !== undefined) {
       const { taken, takenAtMs } = admission
       for (const { quota, key, cost, plan } of items) {
         const charged = mode === TAKE.upTo ? taken : cost
         const estimate = admission.estimate && charged
-        if (key !== null) await this.refund({ quota, key, tokens: -charged, plan, takenAtMs, estimate })
+        if (key !== null && !(await this.refund({ quota, key, tokens: -charged, plan, takenAtMs, estimate })))
+          this.#warn(call, 'its refund failed')
       }
     }
     this.#lookups--

@@ -66,6 +66,8 @@ export function chargeKey(
         breaker?.unchecked.passed(name)
         warnIfOverruled(name, options)
       } else if (admission.admitted) breaker?.unchecked.admitted(name)
+      if (wait === Number.POSITIVE_INFINITY && timeout === undefined && passesInOutage(breaker, name, options))
+        warn('quota', `${name} fails open, but wait: Infinity outlasts every outage; add a timeout`)
       const verdict = (charge.plan === null ? toVerdictWithoutPlan : toVerdict)(name, cost, admission)
       return counted && admission.admitted
         ? { ...verdict, end: endOf(counted, name, key, usedPlan, admission) }

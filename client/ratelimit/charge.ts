@@ -79,5 +79,6 @@ export function withoutDecision(
   else if (isForbidden(code)) warn('quota', `may not be used: ${message}`)
   else if (code === 'LIMIT_REACHED') warn('quota', `cannot be used: ${message}`)
   else if (!isOutage(code) && code !== 'CLOSED') warn('quota', `cannot be checked: ${name}: ${code}`)
+  else if (isOutage(code) && choice === 'deny') warn('quota', `${name} got no decision in time; such requests get 503`)
   return choice === 'allow' ? PASSES : undecided(name, isOutage(code) ? 'NO_QUORUM' : code, afterMs)
 }

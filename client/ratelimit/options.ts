@@ -112,6 +112,8 @@ export function checkOptions(options: AnyOptions): void {
   const timeoutMs = timeoutMsOf(options) ?? waitMs
   if (timeoutMs === Number.POSITIVE_INFINITY && options.whenUnavailable === 'allow')
     throw invalidArgument("wait: Infinity outlasts every outage, so whenUnavailable: 'allow' cannot apply; remove one")
+  if (timeoutMs === Number.POSITIVE_INFINITY && options.whenUnavailable === 'deny')
+    warn('whenUnavailable', 'has no effect in an outage, which wait: Infinity outlasts; add a timeout')
   if (timeoutMs === 0) warn('wait', "of 0 leaves no time for the cluster's decision; add timeout: '250ms'")
   checkCount(options)
   warnIfIneffective(options)

@@ -21,6 +21,7 @@ from leasehold.middleware import ASGIRateLimit, address_key
 from leasehold.middleware._limiter import Limiter
 from leasehold.middleware._options import check_options
 from leasehold.middleware._outage import choice_for
+from leasehold.middleware._request import _warn_of_invalid_address
 
 TABLE = json.loads((ROOT / "protocol/vectors/outage.json").read_text())
 OPTIONS = {"whenUnavailable": "when_unavailable", "whenForbidden": "when_forbidden", "whenMissing": "when_missing"}
@@ -141,6 +142,16 @@ class OptionsTest(MiddlewareCase):
         stub = Stub(self, returning(response(200, {"taken": 0, "how": "unavailable"})))
         self.assertEqual(get(self.limit(url=stub.url, when_unavailable="deny"))[0], 200)
         self.assert_warned("a member without a quorum admits requests despite when_unavailable")
+        self.assertEqual(get(self.limit(url=stub.url, when_unavailable="allow"))[0], 200)
+        self.assert_warned("a member without a quorum made no decision")
+
+    def test_address_key_warns_once_of_text_that_is_not_an_address(self):
+        _warn_of_invalid_address.cache_clear()
+        with self.assertNoLogs("leasehold"):
+            self.assertEqual([address_key(None), address_key(" ")], [None, None])
+        with self.assertLogs("leasehold") as logs:
+            self.assertEqual([address_key("203.0.113.7, 10.0.0.1"), address_key("unknown")], [None, None])
+        self.assertEqual(len(logs.output), 1)
 
     def test_no_request_has_a_key(self):
         for choice, hundredth in itertools.product((None, "pass", "refuse"), ("", "a")):

@@ -2,17 +2,20 @@
  * A member's quota service. It assembles the parts, and passes each request to one of them: takes to TakePath, a
  * client's draws to SharedLimiter, and settles, resets and grants to the key's usage or buckets.
  */
-import type {
-  AssignmentsPage,
-  AssignmentsQuery,
-  DrawRequest,
-  KeyChange,
-  KeyGrant,
-  KeySubscribe,
-  TakeItem,
-  TakeRequest,
-  TopQuery,
-  UsageQuery,
+import {
+  type AssignmentsPage,
+  type AssignmentsQuery,
+  type DrawRequest,
+  type ErrorCode,
+  errorOfWire,
+  type KeyChange,
+  type KeyGrant,
+  type KeySubscribe,
+  OK,
+  type TakeItem,
+  type TakeRequest,
+  type TopQuery,
+  type UsageQuery,
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
@@ -53,8 +56,6 @@ export interface QuotasOptions {
   readonly allotmentMemory?: SharedMemory
   readonly caches?: QuotaCacheSizes
 }
-
-const NOBODY: Recipient = { reply() {}, flush() {} }
 
 export class MemberQuotas implements QuotaService {
   readonly activity: QuotaActivity
@@ -160,12 +161,13 @@ export class MemberQuotas implements QuotaService {
     this.#subscribe(request, principal, { to, id, attempt }, false)
   }
 
-  abandon(take: TakeRequest, takenAtMs: number): void {
+  abandon(take: TakeRequest, takenAtMs: number, failed?: (code: ErrorCode) => void): void {
     const { quota, key, cost, plan } = take.items[0]!
     const request = Buffer.from(this.#random.bytes(16)).toString('hex')
     const attempt = take.idempotencyKey !== undefined && { attemptOf: fingerprintOfTake(take) }
     const refund = { quota, key: key!, tokens: -cost, takenAtMs, request, ...(plan && { plan }), ...attempt }
-    this.#adjust(refund, '', { to: NOBODY, id: 0, attempt: 1 }, true)
+    const to: Recipient = { reply: (_id, _attempt, wire) => wire === OK || failed?.(errorOfWire(wire)), flush() {} }
+    this.#adjust(refund, '', { to, id: 0, attempt: 1 }, true)
   }
 
   assignments(query: AssignmentsQuery): AssignmentsPage {

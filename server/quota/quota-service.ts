@@ -3,6 +3,7 @@ import type {
   AssignmentsPage,
   AssignmentsQuery,
   DrawRequest,
+  ErrorCode,
   KeyChange,
   KeyGrant,
   KeySubscribe,
@@ -67,7 +68,7 @@ export interface QuotaService {
    * USAGE_RECORD_FORMAT, call it once for each such attempt: the refund happens only if every admitted attempt was
    * abandoned, and a later attempt is then charged again. It must not be called during a call to a recipient.
    */
-  abandon(take: TakeRequest, takenAtMs: number): void
+  abandon(take: TakeRequest, takenAtMs: number, failed?: (code: ErrorCode) => void): void
   /** A page of the plans and anchors that are assigned to a quota's keys. Throws ProtocolError. */
   assignments(query: AssignmentsQuery): AssignmentsPage
   /** A page of the usage of a quota's keys. Throws ProtocolError. */

@@ -3,12 +3,16 @@ import { NO_KEY } from '@leasehold/protocol'
 import type { Intake } from '../intake/index.js'
 import type { DescriptorRule } from './envoy/descriptors.js'
 import { GATEWAY_LIMITS as L } from './limits.js'
+import { headerValue } from './request-key.js'
 import type { Rule } from './rule.js'
 
 const NO_ENTRY =
   "check the descriptor's header name, or its JWT claim: metadata_key must begin with the provider's payload_in_metadata, which is payload in Istio, and the claim must be a string"
 const NO_COST =
   'has no hits_addend, so it costs 1: set one, and put rate_limits under typed_per_filter_config, because Envoy ignores hits_addend elsewhere'
+const NO_ADDRESS =
+  'gets no key for an X-Forwarded-For whose client is not an IP address, so such requests share one bucket'
+const TWICE = 'is charged twice for one request; two descriptors have the same key and cost, so remove one'
 
 export class ConfigWarnings {
   readonly #intake: Intake
@@ -21,13 +25,23 @@ export class ConfigWarnings {
     this.#intake = intake
   }
 
-  inspectCheck({ quota, source }: Rule, key: string | null): void {
+  inspectCheck({ quota, source }: Rule, key: string | null, rawHeaders: readonly string[]): void {
+    if (key === NO_KEY && source?.kind === 'address' && headerValue(rawHeaders, 'x-forwarded-for') !== '')
+      this.#logFor(quota, 'gateway sent an invalid address', NO_ADDRESS)
     if (source === null || !this.#countKeyless(quota, key)) return
     const header = source.kind === 'address' ? 'x-forwarded-for' : source.name
     this.#warnKeyless(quota, `check that the gateway forwards the header ${header.slice(0, L.loggedNameMax)}`)
   }
 
-  inspectDescriptor({ item: { quota, key }, unknownPlan, isChargeWithoutCost }: DescriptorRule): void {
+  inspectCall(rules: readonly DescriptorRule[]): void {
+    for (const rule of rules) {
+      this.#inspectDescriptor(rule)
+      if (rules.length > 1 && rules.some((other) => other !== rule && isSameCharge(rule, other)))
+        this.#logFor(rule.item.quota, 'gateway charged a request twice', TWICE)
+    }
+  }
+
+  #inspectDescriptor({ item: { quota, key }, unknownPlan, isChargeWithoutCost }: DescriptorRule): void {
     if (this.#countKeyless(quota, key)) this.#warnKeyless(quota, NO_ENTRY)
     if (isChargeWithoutCost) this.#log('gateway charge has no cost', `"charge: after" for ${quota} ${NO_COST}`)
     if (unknownPlan === null) return
@@ -56,6 +70,11 @@ export class ConfigWarnings {
     this.#log('gateway sent no key', `${problem}; ${advice}`)
   }
 
+  /** Skips a quota that does not exist, whose requests fail anyway. */
+  #logFor(quota: string, event: string, problem: string): void {
+    if (this.#intake.replica.state.quotaSpec(quota) !== undefined) this.#log(event, `${quota} ${problem}`)
+  }
+
   /** Skips a detail that was already logged. */
   #log(event: string, detail: string): void {
     const logged = this.#logged.get(event) ?? new Set<string>()
@@ -64,3 +83,10 @@ export class ConfigWarnings {
     this.#intake.telemetry.log('warn', event, { detail })
   }
 }
+
+const isSameCharge = ({ action, item }: DescriptorRule, other: DescriptorRule): boolean =>
+  (action === 'take' || action === 'charge') &&
+  action === other.action &&
+  item.quota === other.item.quota &&
+  item.key === other.item.key &&
+  item.cost === other.item.cost

@@ -213,7 +213,7 @@ export class Gateway {
       const idempotencyKey =
         requestIdHeader === null ? undefined : idempotencyKeyOf(requestIdHeader, request.rawHeaders)
       if (keys.length > 0) {
-        this.#warnings.inspectCheck(rule, key)
+        this.#warnings.inspectCheck(rule, key, request.rawHeaders)
         new Check(connection, rule, keys, response, idempotencyKey).start()
       } else {
         intake.requestLog.count(OP.take, OK, [], 0, false)

@@ -70,6 +70,8 @@ export const GATEWAY_LIMITS = {
   keylessToWarn: 100,
   /** Quotas for which such requests are counted. */
   keylessQuotasMax: 1_024,
+  /** A quota's checks count as failing open for at least this long, so that a cluster that flaps cannot flood the log. */
+  uncheckedMsMin: 5_000,
   /** Characters of the name of a plan, an entry or a header in a log line. */
   loggedNameMax: 64,
 } as const

@@ -28,6 +28,7 @@ export class Outcomes {
   }
 
   decided(response: ServerResponse, rule: Rule, { outcome, reply }: Admission | Denial): void {
+    this.#failures.decided(rule.quota)
     if (outcome === 'denied') sendRejection(response, 'QUOTA_EXCEEDED', denialHeaders(rule.quota, reply))
     else if (this.#admitted.push([response, rule, reply]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
   }
@@ -48,7 +49,7 @@ export class Outcomes {
       this.fail(response, 'NO_QUORUM', `cannot check ${rule.quota} in time`)
       return false
     }
-    this.#failures.failedOpen(rule.quota)
+    this.#failures.failedOpen([rule.quota])
     sendAdmitted(response, rule, null)
     return true
   }

@@ -144,10 +144,17 @@ export class TakesInFlight<C extends Caller> implements ReplySink {
     this.#intake.clock.soon(() => {
       for (const item of take.items)
         if (takenAtMs !== undefined && item.key !== null)
-          this.#intake.quotas.abandon({ ...take, items: [item] }, takenAtMs)
+          this.#intake.quotas.abandon({ ...take, items: [item] }, takenAtMs, (code) => this.#refundFailed(item, code))
       this.#abandoned.delete(id)
       if (this.#isClosed) this.close()
     })
+  }
+
+  #refundFailed(item: TakeItem, code: ErrorCode): void {
+    const { telemetry, requestLog } = this.#intake
+    const detail = `an abandoned take from ${item.quota} may stay charged`
+    if (requestLog.shouldLog('failed', 0, 'charge'))
+      telemetry.log('warn', 'gateway refund failed', { ...item, code, detail })
   }
 
   #timeOut(id: number): void {

@@ -1,4 +1,5 @@
 /** An option or a callback's result is either honored, or named in one warning. */
+import { LeaseholdError } from '@leasehold/client'
 import {
   addressKey,
   type FetchRateLimitOptions,
@@ -68,4 +69,25 @@ claim('there is a warning if none of the first 100 requests has a key', async (t
     while (sent < 210) await cluster.until(route(request()))
     t.match(warnings, firstWithKey > 100 ? [/key returned nothing for the first 100 requests to api/] : [])
   }
+})
+
+claim('wait: Infinity warns if it outlasts what an outage should cause', async (t, cluster) => {
+  const warnings = captureWarnings(t)
+  const client = cluster.client()
+  await cluster.until(client.setQuota('open', { ...SPEC, whenUnavailable: 'allow' }))
+  const wait = Number.POSITIVE_INFINITY
+  rateLimitFetch(client, 'open', { key, wait, timeout: '1s', whenUnavailable: 'deny' })
+  t.same(warnings, [])
+  rateLimitFetch(client, 'open', { key, wait, whenUnavailable: 'deny' })
+  await cluster.until(rateLimitFetch(client, 'open', { key, wait })(() => new Response())(request()))
+  t.match(warnings, [/whenUnavailable has no effect in an outage/, /open fails open, but wait: Infinity/])
+})
+
+claim('a 503 for lack of a decision warns once', async (t, cluster) => {
+  const warnings = captureWarnings(t)
+  const admit = () => Promise.reject(new LeaseholdError('NO_QUORUM', 'no leader', { executed: 'no' }))
+  const limiter = { quota: (name: string) => cluster.client().quota(name), admit }
+  const route = rateLimitFetch(limiter, 'undecided', { key })(() => new Response())
+  for (const _ of [1, 2]) t.equal((await route(request())).status, 503)
+  t.match(warnings, [/undecided got no decision in time/])
 })

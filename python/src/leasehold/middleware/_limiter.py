@@ -29,7 +29,7 @@ from ._breaker import Backlog, CircuitBreaker
 from ._in_flight import Attempt
 from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
 from ._outage import FORBIDDEN, Policy, choice_for
-from ._request import NO_KEY, Request, RequestHeaders, Response, TrustedProxies, address_key, join_headers, to_key
+from ._request import NO_KEY, Request, RequestHeaders, Response, TrustedProxies, join_headers, key_of_address, to_key
 from ._stacking import merge_headers, record_charge
 
 Headers = list[tuple[str, str]]
@@ -118,7 +118,8 @@ class Limiter:
         self, method: str, path: str, headers: Mapping[str, str], peer: str | None, raw: MutableMapping[str, Any]
     ) -> Request:
         client = self._proxies.client_of(peer, headers.get("x-forwarded-for"))
-        return Request(method, path, RequestHeaders(headers), address_key(client, self._options["ipv6_prefix"]), raw)
+        address = key_of_address(client, int(self._options["ipv6_prefix"]))
+        return Request(method, path, RequestHeaders(headers), address, raw)
 
     async def decide(self, request: Request) -> Passed | Rejected:
         evaluated = await self.evaluate(request)
@@ -200,6 +201,8 @@ class Limiter:
         if admission._failed_open and self._options["when_unavailable"] == "deny":
             text = "a member without a quorum admits requests despite when_unavailable, because the quota fails open"
             self._warn(f'{text}; set its whenUnavailable to "deny"', "when_unavailable")
+        elif admission._failed_open:
+            self._warn("a member without a quorum made no decision; such requests pass unchecked", "unchecked")
         name, reason, headers = self._name, admission.reason, admission.headers
         if take.key is None:
             # As in Node.js, a shared quota shows only when to retry: its tokens are not this caller's to plan with.

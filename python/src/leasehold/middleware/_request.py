@@ -6,6 +6,7 @@ The keys equal those of the Node.js middleware, so services in both languages ca
 from __future__ import annotations
 
 import base64
+import functools
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, MutableMapping, Sequence
@@ -13,6 +14,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any
 
+from .._config.checks import log
 from .._quotas.takes import Key, check_integer, is_valid_key, key_text
 from ..errors import InvalidArgumentError
 
@@ -88,7 +90,18 @@ def address_key(address: str | None, ipv6_prefix: int = 64) -> str | None:
 
     One client controls a whole IPv6 network, and could otherwise use a new bucket for every request.
     """
-    ipv6_prefix = check_integer(ipv6_prefix, "ipv6_prefix", 1, 128)
+    key = key_of_address(address, check_integer(ipv6_prefix, "ipv6_prefix", 1, 128))
+    if key is None and address and address.strip():
+        _warn_of_invalid_address()
+    return key
+
+
+@functools.cache  # So that it logs once.
+def _warn_of_invalid_address() -> None:
+    log.warning("address_key returns no key for text that is not one IP address, such as a list of proxies")
+
+
+def key_of_address(address: str | None, ipv6_prefix: int) -> str | None:
     parsed = _parse_address(address)
     if not isinstance(parsed, IPv6Address):
         return None if parsed is None else str(parsed)

@@ -63,6 +63,7 @@ export class Call implements Caller {
 
   decided(decision: Admission | Denial): void {
     const step = this.#steps.shift()!
+    for (const { item } of step) this.#connection.failures.decided(item.quota)
     if (decision.outcome === 'denied') {
       this.#send(denial(this.#rules, step.find(({ item }) => item === decision.item) ?? step[0]!, decision.reply))
       return
@@ -78,10 +79,10 @@ export class Call implements Caller {
   }
 
   undecided(): boolean {
-    const quotas = this.#rules.map(({ item }) => item.quota).join(', ')
+    const quotas = this.#rules.map(({ item }) => item.quota)
     if (!this.#failsOpen) {
       const advice = this.#timeoutMs < L.timeoutMs ? `: raise the timeout of Envoy's filter to 1s` : ''
-      this.failed('NO_QUORUM', `cannot check ${quotas} within ${this.#timeoutMs} ms${advice}`)
+      this.failed('NO_QUORUM', `cannot check ${quotas.join(', ')} within ${this.#timeoutMs} ms${advice}`)
       return false
     }
     this.#connection.failures.failedOpen(quotas)

@@ -180,7 +180,7 @@ export class RateLimitService {
       if (stream.headersSent) return
       try {
         const rules = rulesOf(decodeRequest(Buffer.concat(chunks)), (quota) => replica.state.quotaSpec(quota))
-        for (const rule of rules) this.#warnings.inspectDescriptor(rule)
+        this.#warnings.inspectCall(rules)
         call.start(rules, callerMs)
       } catch (error) {
         // A reset also ends a stream, in the middle of its message.

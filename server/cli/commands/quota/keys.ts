@@ -174,13 +174,14 @@ function changedText(what: string, { body, note = '' }: Shown, io: Io, only?: st
   return `${what}; ${remaining} of ${limit} left${note}\n${limitsTable(limits, io.color)}`
 }
 
+const exceeded = ({ body: { limits = [] } }: Shown) => limits.filter(({ limit, used = 0 }) => used > limit)
+
 /** After a downgrade or a large settle, a grant can be too small to admit anything. */
-function warnOfExcess({ body: { limits = [] } }: Shown, io: Io): void {
-  for (const { name, limit, used = 0 } of limits)
-    if (used > limit)
-      io.err(
-        `leasehold: warning: the key is ${counted(used - limit, 'token')} over its allowance per ${name}; grant more than that, or reset it\n`,
-      )
+function warnOfExcess(shown: Shown, io: Io): void {
+  for (const { name, limit, used = 0 } of exceeded(shown))
+    io.err(
+      `leasehold: warning: the key is ${counted(used - limit, 'token')} over its allowance per ${name}; grant more than that, or reset it\n`,
+    )
 }
 
 const grant = command({
@@ -208,9 +209,10 @@ const grant = command({
       .request<Body<'KeyChanged'>>(idempotent({ method: 'POST', path: keyPath(name, key, '/grant'), body }))
       .catch(explainOlderMember('allowances'))
     const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
-    if (settings.json) return io.out(jsonLine(response))
-    const denied = plan === undefined ? await readUnderDeniedPlan(http, name, key, io) : null
-    io.out(changedText(what, denied ?? response, io))
+    // The JSON does not depend on the plan, but the warning does.
+    const needsPlan = plan === undefined && (!settings.json || (!takesBack && exceeded(response).length > 0))
+    const denied = needsPlan ? await readUnderDeniedPlan(http, name, key, io) : null
+    io.out(settings.json ? jsonLine(response) : changedText(what, denied ?? response, io))
     if (!takesBack) warnOfExcess(denied ?? response, io)
   },
 })

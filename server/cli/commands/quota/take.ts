@@ -11,6 +11,7 @@ import { jsonLine } from '../../io/output.js'
 import { balanceText, limitsTable, quotaPath } from './format.js'
 import { readKey } from './keys.js'
 import { takeWaiting } from './waiting-take.js'
+import { printWarnings } from './warnings.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 /** How often a take whose outcome is unknown is repeated. */
@@ -64,8 +65,10 @@ export const take = command({
     const hasAllowance = async () =>
       key !== null &&
       ((await readKey(http, name, key, plan)).body.limits ?? []).some(({ kind }) => kind === 'allowance')
-    const sent = waitMs > 0 ? takeWaiting(http, query, waitMs, io.signal) : takeNow(http, query, hasAllowance)
+    const warn = (warning: string) => printWarnings(name, [warning], io)
+    const sent = waitMs > 0 ? takeWaiting(http, query, waitMs, io.signal, warn) : takeNow(http, query, hasAllowance)
     const response = await sent.catch(explainDenial)
+    if (response.body.how === 'unavailable') warn('the cluster made no decision, so the take passes unchecked')
     if (settings.json) return io.out(jsonLine(response))
     const { taken, how, limits } = response.body
     const what = peek ? `${cost} would be admitted` : `took ${taken}`

@@ -49,3 +49,21 @@ t.test('a charge without a cost is logged once', async (t) => {
   t.same(await repeat(2, charge), ['OK', 'OK'])
   t.match(logged('gateway charge has no cost'), [{ detail: /for q has no hits_addend.*typed_per_filter_config/ }])
 })
+
+t.test('two equal descriptors are logged once, and both are charged', async (t) => {
+  const { call, logged, api } = await start(t)
+  await call(request(1, { key: 'a' }, { key: 'b' }, { key: 'a', charge: 'after' }))
+  t.same(logged('gateway charged a request twice'), [])
+  for (const _ of [1, 2]) t.equal(await call(request(1, { key: 'k' }, { key: 'k' })), 'OK')
+  t.match(logged('gateway charged a request twice'), [{ detail: /^q is charged twice for one request/ }])
+  t.match(await api('GET', 'quotas/q/keys/k'), { remaining: 996 })
+})
+
+t.test('a client that is not an IP address is logged once', async (t) => {
+  const { check, logged } = await start(t)
+  const from = (address?: string) => check(`q?by=address&${SLOW}`, address ? { 'x-forwarded-for': address } : {})
+  for (const address of [undefined, 'unknown, 203.0.113.7']) await from(address)
+  t.same(logged('gateway sent an invalid address'), [])
+  for (const address of ['unix:', 'unknown']) await from(address)
+  t.match(logged('gateway sent an invalid address'), [{ detail: /^q gets no key/ }])
+})

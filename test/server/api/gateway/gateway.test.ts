@@ -244,6 +244,19 @@ t.test('client certificates', async (t) => {
   t.equal(await statusWith(new CertificateAuthority('other').issue('nginx')), 401)
 })
 
+t.test('the end of failing open is logged with a count', async (t) => {
+  const quotas = new FakeQuotaService()
+  let nowMs = 0
+  const { check, telemetry } = await fixture(t, {}, { quotas, clock: { ...realClock, monotonicMs: () => nowMs } })
+  for (const how of ['unavailable', 'key', 'unavailable', 'key', 'key']) {
+    quotas.decide = () => ({ code: OK, fields: [1, 0, 1, 0, how] })
+    await check(`api/keys?header=k&whenUnavailable=allow&${SLOW}`)
+    nowMs += 2_000
+  }
+  const logged = telemetry.logs.filter(({ event }) => event === 'gateway checks are decided again')
+  t.match(logged, [{ fields: { quota: 'api/keys', unchecked: 2, spanMs: 4_000 } }])
+})
+
 t.test('when the cluster does not decide', async (t) => {
   const quotas = new FakeQuotaService()
   const { check, api, telemetry } = await fixture(t, {}, { quotas })
@@ -275,7 +288,7 @@ t.test('when the cluster does not decide', async (t) => {
 
 t.test('allowances', async (t) => {
   const { clock, held: timers } = holding(9_999)
-  const { check, api, intake } = await fixture(t, {}, { clock })
+  const { check, api, intake, telemetry } = await fixture(t, {}, { clock })
   const { replica } = intake
   const perMonth = (tokens: number) => ({ allowances: [{ tokens, per: 'month' }] })
   await api('PUT', 'quotas/bill', { ...perMonth(2), perKey: true, plans: { none: perMonth(0) } })
@@ -325,6 +338,16 @@ t.test('allowances', async (t) => {
   t.equal((await timedOut('open', 'allow')).status, 204)
   await commit(false)
   t.strictSame([await used('closed'), await used('gone'), await used('open')], [0, 0, 1], 'only admissions are counted')
+
+  await timedOut('unrefunded', 'deny')
+  const [take, ...target] = held.pop()!
+  const holdTakes = replica.submit
+  replica.submit = (_command, to, id, attempt) => to.reply(id, attempt, ERRORS.NO_QUORUM.wire, ['', 0])
+  submit(take, target[0], target[1], target[2], Number.POSITIVE_INFINITY)
+  await until(() =>
+    telemetry.logs.some(({ event, fields }) => event === 'gateway refund failed' && fields?.key === 'unrefunded'),
+  )
+  replica.submit = holdTakes
 
   for (const [code, status] of [
     ['LIMIT_REACHED', 429],

@@ -193,7 +193,8 @@ t.test('a grant and a reset show the figures of one limit, and a grant that is t
     out: /^granted 20 to acme; 200 of 600 left\n/,
     err: '',
   })
-  t.match(await run('quota grant api acme 30'), { err: /the key is 250 tokens over its allowance per month/ })
+  t.match(await run('quota grant api acme 10 --json'), { err: /the key is 270 tokens over/ })
+  t.match(await run('quota grant api acme 20'), { err: /the key is 250 tokens over its allowance per month/ })
   await ok('quota reset api acme --only rates')
   t.match(await ok('quota grant api acme 500'), /^granted 500 to acme; 250 of 650 left\n/)
   await ok('quota key api acme --plan pro')

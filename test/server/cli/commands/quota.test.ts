@@ -225,6 +225,7 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
     t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: output })
   }
   t.equal(service.takes.at(-1)?.request.mode, 2)
+  t.match(await json('take', 'api'), { code: 0, err: /^leasehold: warning: quota api: .* passes unchecked\n$/ })
   service.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['api is used up', 80, 0, 200, 2_000] })
   const output = 'leasehold: api is used up (QUOTA_EXCEEDED); try again in 80 ms\n'
   t.match(await text('take', 'api'), { code: 1, out: '', err: output })
@@ -265,6 +266,8 @@ t.test(
     ]
     t.same(seen, [poll, poll, poll, poll, plain, poll, plain])
     t.match(await take('10m'), { code: 1, err: /used up \(QUOTA_EXCEEDED\); try again in 1 h/ })
+    script.push(null, null, null, null, taken)
+    t.match(await take('forever'), { code: 0, err: /^leasehold: warning: quota api: the take keeps failing.*\n$/ })
   },
 )
 
