@@ -8,6 +8,8 @@ import { killAtExit } from '../../chaos/exit-hooks.js'
 import type { Case } from './case.js'
 
 const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url))
+/** Compiling the client would take longer than most cases, so its bytecode is cached, outside the sources. */
+const PYTHON_FLAGS = ['-u', '-X', `pycache_prefix=${pathOf('test/dist/pycache')}`]
 
 export class DriverProcess<Message> {
   readonly child: ChildProcessWithoutNullStreams
@@ -22,7 +24,7 @@ export class DriverProcess<Message> {
   static start<Message>(test: Case, script: string, settings: object): DriverProcess<Message> {
     const argument = JSON.stringify({ name: test.name, endpoints: test.proxy.urls, ...settings })
     return script.endsWith('.py')
-      ? new DriverProcess(test, 'python3', ['-B', '-u', pathOf(`test/system/conformance/${script}`), argument])
+      ? new DriverProcess(test, 'python3', [...PYTHON_FLAGS, pathOf(`test/system/conformance/${script}`), argument])
       : new DriverProcess(test, process.execPath, [pathOf(`test/dist/system/conformance/${script}`), argument])
   }
 
