@@ -372,7 +372,7 @@ class DeadlineTest(DrainCase):
         self.client.acquire(self.name, ttl=600)
         with (
             mock.patch("leasehold._leases.drain.spawn", lambda _: False),
-            mock.patch("leasehold._runtime.timers.spawn", lambda _: False),
+            mock.patch("leasehold._runtime.timers.spawn", lambda *_: False),
             self.assertLogs("leasehold"),
         ):
             self.client.close(drain=0)

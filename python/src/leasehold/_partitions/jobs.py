@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 
 from .._runtime.callbacks import Event
 from .._runtime.core import call_on_loop, run
+from .._runtime.event import new_event
 from ..lease import AsyncLease, Grant, Lease
 
 Job = Callable[[], Awaitable[None]]
@@ -43,7 +44,7 @@ class Jobs:
         return Lease(grant)
 
     def event(self) -> Event:
-        return threading.Event()
+        return new_event()
 
     def set(self, event: Event) -> None:
         """Sets an event from any thread."""

@@ -7,7 +7,6 @@ import math
 import socket
 import time
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from .core import WAKEUP_MAX, Runtime, Wakeup, call_on_loop
@@ -70,25 +69,28 @@ class AsyncioRuntime(Runtime):
             (loop.remove_writer if write else loop.remove_reader)(fd)
 
     async def blocking(self, function: Callable[[], T], timeout: float) -> T:
-        future, wakeup = Future[T](), self.wakeup()
+        # No `concurrent.futures.Future`: an exception from a signal handler can leave it locked, and block a worker.
+        results: list[T] = []
+        errors: list[Exception] = []
+        wakeup, is_awaited = self.wakeup(), True
 
         def work() -> None:
-            if future.set_running_or_notify_cancel():
+            if is_awaited:
                 try:
-                    future.set_result(function())
+                    results.append(function())
                 except Exception as error:
-                    future.set_exception(error)
+                    errors.append(error)
                 wakeup.set()
 
         try:
             if not self._workers.submit(work):
                 raise RuntimeError("cannot start a thread to resolve a name or read a file")
             await wakeup.wait(timeout)
-            if not future.done():
-                raise DeadlineError("timed out resolving a name or reading a file")
-            return future.result()
+            if results:
+                return results[0]
+            raise errors.pop() if errors else DeadlineError("timed out resolving a name or reading a file")
         finally:
-            future.cancel()
+            is_awaited = False
 
     def _start(self, cleanup: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(cleanup)

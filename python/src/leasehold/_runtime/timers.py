@@ -9,7 +9,7 @@ import math
 import os
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from .core import Wakeup, lock, run
 
@@ -17,10 +17,26 @@ _PERIOD = 1.0  # Timeouts stand still while the system is suspended, so no wait 
 _LINGER = 0.05  # How long the timer thread outlasts its last timer, so that short blocks do not start one each.
 
 
-def spawn(function: Callable[[], object]) -> bool:
-    """Starts a daemon thread, or returns False. `Thread.start` would wait for it, and so could be interrupted."""
+def spawn(function: Callable[[], object], on_error: Callable[[], object] = lambda: None) -> bool:
+    """Starts a daemon thread, or returns False. `Thread.start` would wait for it, and so could be interrupted.
+
+    `on_error` runs if the thread ends with an exception. Under gevent, a signal handler can raise one even before the
+    thread's first statement, so the thread resumes a generator that is already inside its `try`.
+    """
+
+    def guarded() -> Iterator[None]:
+        try:
+            yield
+            function()
+        except GeneratorExit:  # The thread was not started.
+            raise
+        except BaseException:
+            on_error()
+            raise
+
+    next(steps := guarded())
     try:
-        _thread.start_new_thread(function, ())
+        _thread.start_new_thread(next, (steps, None))
     except RuntimeError as error:
         if error.__traceback__ and error.__traceback__.tb_next:  # From a signal handler.
             raise
@@ -46,23 +62,22 @@ class Workers:
 
     def _start(self) -> None:
         thread = object()
-        if len(self._threads) < self._size and spawn(lambda: self._run(thread)):
+        if len(self._threads) < self._size and spawn(lambda: self._run(thread), lambda: self._replace(thread)):
             self._threads.add(thread)
 
     def _run(self, thread: object) -> None:
-        try:
-            while True:
-                with lock():
-                    if not self._queue:
-                        self._threads.discard(thread)
-                        return
-                    function = self._queue.popleft()
-                function()
-        except BaseException:
+        while True:
             with lock():
-                self._threads.discard(thread)
-                self._start()
-            raise
+                if not self._queue:
+                    self._threads.discard(thread)
+                    return
+                function = self._queue.popleft()
+            function()
+
+    def _replace(self, thread: object) -> None:
+        with lock():
+            self._threads.discard(thread)
+            self._start()
 
 
 class Timers:
@@ -104,36 +119,36 @@ class Timers:
 
     def _start(self) -> None:
         wakeup = Wakeup()
-        if spawn(lambda: self._run(wakeup)):
+        if spawn(lambda: self._run(wakeup), self._restart):
             self._wakeup = wakeup
 
     def _run(self, wakeup: Wakeup) -> None:
-        try:
-            while True:
-                with lock():
-                    # Under gevent this is a greenlet, which survives a fork.
-                    if self._wakeup is not wakeup or self._pid != os.getpid():
-                        return
-                    while self._heap and self._due.get(self._heap[0][2]) != self._heap[0][0]:
-                        heapq.heappop(self._heap)
-                    now = time.monotonic()
-                    at = self._heap[0][0] if self._heap else math.inf
-                    is_lingering = now < self._linger_until <= now + _LINGER  # Tests can turn the clock back.
-                    self._wake_at = min(at, self._linger_until) if is_lingering else at
-                    if (delay := self._wake_at - now) == math.inf:
-                        self._wakeup = None
-                        return
-                    if delay <= 0:
-                        self.schedule(function := self._heap[0][2], _PERIOD)
+        while True:
+            with lock():
+                # Under gevent this is a greenlet, which survives a fork.
+                if self._wakeup is not wakeup or self._pid != os.getpid():
+                    return
+                while self._heap and self._due.get(self._heap[0][2]) != self._heap[0][0]:
+                    heapq.heappop(self._heap)
+                now = time.monotonic()
+                at = self._heap[0][0] if self._heap else math.inf
+                is_lingering = now < self._linger_until <= now + _LINGER  # Tests can turn the clock back.
+                self._wake_at = min(at, self._linger_until) if is_lingering else at
+                if (delay := self._wake_at - now) == math.inf:
+                    self._wakeup = None
+                    return
                 if delay <= 0:
-                    function()
-                else:
-                    run(wakeup.wait(min(delay, _PERIOD)))
-        except BaseException:
-            with lock():  # One failure must not stop the renewals of every lease.
-                self._wakeup = None
-                self._start()
-            raise
+                    self.schedule(function := self._heap[0][2], _PERIOD)
+            if delay <= 0:
+                function()
+            else:
+                run(wakeup.wait(min(delay, _PERIOD)))
+
+    def _restart(self) -> None:
+        """One failure must not stop the renewals of every lease."""
+        with lock():
+            self._wakeup = None
+            self._start()
 
 
 _timers: dict[int, Timers] = {}

@@ -8,7 +8,6 @@ from __future__ import annotations
 import atexit
 import math
 import os
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -16,6 +15,7 @@ from typing import Any
 
 from .._config.checks import log
 from .._runtime.core import Runtime, Wakeup, lock, run
+from .._runtime.timers import spawn
 from ..errors import LeaseholdError
 
 Job = Callable[[], Coroutine[Any, Any, None]]
@@ -45,16 +45,18 @@ class Refunds:
             if len(self._jobs) >= _JOBS_MAX:
                 return _warn(what, "too many refunds are pending")
             self._jobs.append((time.monotonic(), what, job))
-            if self._wakeup is not None:
+            if self._wakeup is not None or self._start():
                 return None
-            wakeup = self._wakeup = Wakeup()
-            _working.add(self)
-        try:
-            threading.Thread(target=self._work, args=(wakeup,), name="leasehold-refunds", daemon=True).start()
-        except RuntimeError as error:
-            self._wakeup = None
+        _warn(what, "cannot start a thread")
+
+    def _start(self) -> bool:
+        with lock():
+            self._wakeup, wakeup = None, Wakeup()
             _working.discard(self)
-            _warn(what, error)
+            if started := spawn(lambda: self._work(wakeup), self._start):
+                self._wakeup = wakeup
+                _working.add(self)
+            return started
 
     async def flush(self, runtime: Runtime) -> None:
         """Waits briefly for the jobs. From now on, they are dropped after that time, or once all members fail."""
@@ -72,6 +74,8 @@ class Refunds:
         pause, last_tries = _PAUSE_MIN, self._members
         while self._pid == os.getpid():  # Greenlets survive a fork.
             with lock():
+                if self._wakeup is not wakeup:  # Its start was interrupted.
+                    return
                 if not self._jobs:
                     _working.discard(self)
                     self._wakeup = None

@@ -43,7 +43,9 @@ class Transport(ClientState):
         try:
             try:
                 limits.add_waiter(wait.waiter, target)
-                while not limits.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
+                while True:  # On Python 3.13, an interruption at the end of `while condition` would skip `finally`.
+                    if limits.may_poll(wait.waiter, target) or time.monotonic() >= wait_end:
+                        break
                     call.check_not_aborted()
                     await wait.waiter.wait(wait_end - time.monotonic())
                 while True:
