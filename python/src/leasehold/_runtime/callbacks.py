@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import threading
 from collections.abc import Callable, Sequence
+from types import FunctionType, MethodType
 from typing import Any
 
 from ..errors import InvalidArgumentError
@@ -31,6 +32,23 @@ class WrongKindError(InvalidArgumentError):
         return Exception.__new__, (InvalidArgumentError, *self.args), self.__dict__
 
 
+def _without_annotations(function: object) -> Callable[..., Any] | None:
+    """A copy of a function or a method with the same parameters, or None for any other callable.
+
+    From Python 3.14, `inspect.signature` evaluates annotations, whose names may exist only for a type checker.
+    It tries that with every `annotation_format`.
+    """
+    if inspect.ismethod(function):
+        unbound = _without_annotations(function.__func__)
+        return unbound and MethodType(unbound, function.__self__)
+    if not inspect.isfunction(function):
+        return None
+    bare = FunctionType(function.__code__, {}, None, function.__defaults__, function.__closure__)
+    bare.__kwdefaults__ = function.__kwdefaults__
+    vars(bare)["__signature__"] = getattr(function, "__signature__", None)
+    return bare
+
+
 class Callback:
     """Rejects the wrong kind of function at once, or at its first call if a wrapper could hide the kind."""
 
@@ -51,8 +69,8 @@ class Callback:
                 raise WrongKindError(f"{what} must not be a generator, because calling one does not run it")
             if inspect.iscoroutinefunction(one) and not is_async:
                 raise self._needs_async_client()
-        if inspect.isfunction(function) or inspect.ismethod(function):
-            signature = inspect.signature(function, follow_wrapped=False)
+        if (bare := _without_annotations(function)) is not None:
+            signature = inspect.signature(bare)
             try:
                 signature.bind(*parameters)
             except TypeError:
