@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
 # message. Usage: install-test-tools.sh [--tests-only]; the option omits what the gate does not need: buildah, QEMU,
-# Envoy and a current etcd (which needs Go) for the soak, and the services that benchmarks compare with.
-# Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools.txt pins their versions.
+# Envoy, more Pythons and a current etcd (which needs Go) for the soak, and the services that benchmarks compare with.
+# Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba, and test-tools*.txt pin their versions.
 # The distribution's release determines the others: its archive keeps only the current revision of a package.
 # Add ~/.cache/leasehold-tools/bin to PATH.
 set -euo pipefail
@@ -84,8 +84,11 @@ PYTHON
 }
 
 install_pinned leasehold-tools test-tools.txt
+install_pinned leasehold-python-newest test-tools-python-newest.txt
 install_envoy_protos
 if [ "${1:-}" != --tests-only ]; then
+  install_pinned leasehold-python-frameworks test-tools-python-frameworks.txt
+  install_pinned leasehold-python-3.13 test-tools-python-3.13.txt
   install_pinned leasehold-bench-tools test-tools-bench.txt
   "$(dirname "$0")/install-envoy.sh" || echo 'Envoy was not installed: the soak will skip its tests' >&2
 fi

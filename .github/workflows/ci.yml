@@ -50,7 +50,7 @@ jobs:
         args:
           - simulation quarter properties --minutes 120
           - chaos durability --minutes 120
-          - sweeps memory steady-load mutant-builds
+          - sweeps memory steady-load conformance python mutant-builds
           - mutants --minutes 120
           - etcd --minutes 60
           - pods kubernetes envoy generated-clients install bench timing

@@ -45,7 +45,7 @@ def callables(result, is_async=False):
 
 
 @unittest.skipIf(sys.version_info < (3, 14), "annotations are not lazy")
-class AnnotationTest(Case):
+class AnnotationCase(Case):
     def setUp(self):
         super().setUp()
         evaluations.clear()
@@ -54,6 +54,8 @@ class AnnotationTest(Case):
         self.async_client = AsyncClient(shared_member().url, timeout=30)
         self.addCleanup(lambda: asyncio.run(self.async_client.close()))
 
+
+class ClientTest(AnnotationCase):
     def test_work(self):
         stop, ignore = threading.Event(), callables(lambda: None)[0]
         for index, work in enumerate(callables(lambda: stop.set() or "stop")):
@@ -92,7 +94,9 @@ class AnnotationTest(Case):
             WSGIRateLimit(function, self.client.quota(self.name), **options)
             ASGIRateLimit(function, self.async_client.quota(self.name), **options)
 
-    @needs("flask", "django", "fastapi")
+
+@needs("flask", "django", "fastapi")
+class FrameworkTest(AnnotationCase):
     def test_the_limits_of_routes(self):
         from django.utils.decorators import method_decorator
         from fastapi import Depends

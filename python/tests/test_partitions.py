@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import importlib.util
+import inspect
 import threading
 import time
 import unittest
@@ -46,7 +47,7 @@ class PartitionCase(Case):
 
     def start(self, work=idle, **options):
         """Runs a worker in a thread, with an `AsyncClient` if the work is async."""
-        is_async = asyncio.iscoroutinefunction(work)
+        is_async = inspect.iscoroutinefunction(work)
         worker = SimpleNamespace(errors=[], owned={}, stop=asyncio.Event() if is_async else threading.Event())
         options = {
             "ttl": 600,

@@ -9,11 +9,15 @@ import t, { type Test } from '#tap'
 import { blocksOf } from '../docs/tour/blocks.js'
 import { modulesMissing } from '../docs/tour/programs.js'
 import { scratch } from '../support/process.js'
+import { defaultPython, pinnedPython } from './python.js'
+import { runUnitTests } from './python-unit-tests.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')
 /** The reasons of the unit tests that are skipped on the oldest Python, which the test tools have. */
-const NEEDS_NEWER_PYTHON = ['tasks do not count their cancellations']
+const NEEDS_NEWER_PYTHON = ['tasks do not count their cancellations', 'annotations are not lazy']
+/** Those that depend most on the interpreter, and need no framework. The soak runs all on the newest Python. */
+const SMOKE_TESTS = ['test_annotations.ClientTest', 'test_signal_points']
 
 /** The reason to skip, or false if the command succeeds. */
 function missing(what: string, program: string, ...args: string[]): string | false {
@@ -41,17 +45,15 @@ const noSetuptools = missing(
 )
 
 let skip = noPython
-await t.test('the unit tests pass against real members', { skip }, async (t) => {
-  const env = { PYTHONPATH: join(PROJECT, 'src') }
-  const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-v', '-s', 'tests'], PROJECT, env)
-  t.match(output, /^Ran [1-9]\d+ tests/m)
-  const reasons = [...output.matchAll(/\bskipped ['"](.*)['"]$/gm)].map((found) => found[1]!)
-  const unexpected = [...new Set(reasons)].filter((reason) => !NEEDS_NEWER_PYTHON.includes(reason))
-  const skip = unexpected.length > 0 && unexpected.join('; ')
-  await t.test('none was skipped, except for a newer Python', { skip }, async (t) => {
-    t.match(output, new RegExp(reasons.length === 0 ? '^OK$' : `^OK \\(skipped=${reasons.length}\\)$`, 'm'))
-  })
-})
+await t.test('the unit tests pass against real members', { skip }, (t) =>
+  runUnitTests(t, defaultPython(), ['discover', '-s', 'tests'], NEEDS_NEWER_PYTHON),
+)
+
+const newest = pinnedPython('newest')
+skip = newest.skip
+await t.test('on the newest Python, annotations stay lazy and signals lock nothing', { skip }, (t) =>
+  runUnitTests(t, newest, ['discover', '-s', 'tests', ...SMOKE_TESTS.flatMap((name) => ['-k', name])]),
+)
 
 skip = missing('ruff', 'ruff', '--version')
 await t.test('ruff', { skip }, async (t) => {

@@ -20,6 +20,7 @@ export const PARTS: Readonly<Record<string, readonly string[]>> = {
   bench: ['bench/'],
   memory: ['server/member/heap-budgets'],
   'steady-load': ['client/steady-load', 'python/steady-locks'],
+  python: ['python/python'],
   'mutant-builds': ['system/mutants/compile'],
   mutants: ['system/mutants/'],
   timing: [''],

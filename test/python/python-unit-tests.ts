@@ -1,0 +1,35 @@
+/** Runs tests of `python/tests` on one Python. */
+import { execFile } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import type { Test } from '#tap'
+import type { Python } from './python.js'
+
+const PROJECT = fileURLToPath(new URL('../../../python', import.meta.url))
+
+/** `args` are those of `unittest`. A skip for any reason but the `expectedSkips` is reported as a skip of this test. */
+export async function runUnitTests(t: Test, python: Python, args: string[], expectedSkips: string[] = []) {
+  const env = {
+    ...python.env,
+    NODE_OPTIONS: '',
+    PYTHONDONTWRITEBYTECODE: '1',
+    PYTHONWARNINGS: 'default::DeprecationWarning,default::SyntaxWarning',
+  }
+  const output = await new Promise<string>((resolve) => {
+    execFile(python.program, ['-m', 'unittest', ...args, '-v'], { cwd: PROJECT, env }, (error, stdout, stderr) => {
+      t.equal(error?.code ?? error?.signal ?? 0, 0, 'unittest succeeds', { output: stdout + stderr })
+      resolve(stdout + stderr)
+    })
+  })
+  t.match(output, /^Ran [1-9]\d+ tests/m)
+  t.same(
+    output.match(/src\/leasehold\/\S+ (Deprecation|Syntax)Warning: .*/g),
+    null,
+    'the client uses nothing deprecated',
+  )
+  const reasons = [...output.matchAll(/\bskipped ['"](.*)['"]$/gm)].map((found) => found[1]!)
+  const unexpected = [...new Set(reasons)].filter((reason) => !expectedSkips.includes(reason))
+  const skip = unexpected.length > 0 && unexpected.join('; ')
+  await t.test('none was skipped, except for a newer Python', { skip }, async (t) => {
+    t.match(output, new RegExp(reasons.length === 0 ? '^OK$' : `^OK \\(skipped=${reasons.length}\\)$`, 'm'))
+  })
+}
