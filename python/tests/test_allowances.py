@@ -163,7 +163,7 @@ class SettingsAndReadsTest(AllowanceCase):
 class ExactnessTest(AllowanceCase):
     def test_a_lost_response_is_retried_and_charged_once(self):
         for lost in (None, problem(504, "OUTCOME_UNKNOWN")):
-            stub = self.proxy({1: lost, 4: lost, 5: lost, 7: lost})  # The second and the eighth are peeks.
+            stub = self.proxy({1: lost, 3: lost, 4: lost, 6: lost})
             client = self.connect(stub.url)
             self.assertTrue(client.quota(self.name).try_take(key="a"))
             self.assertTrue(client.quota(self.name).try_take(key="a"))
@@ -469,17 +469,18 @@ class MiddlewareTest(AllowanceCase):
         now = [time.monotonic()]
         full = problem(503, "LIMIT_REACHED")
 
-        def handle(request):
-            if header_of(request, "Leasehold-Attempt") == "1":
-                return full
-            now[0] += 60  # The deadline cuts the retry short.
+        def time_out(_request):
+            now[0] += 60
             return b""
+
+        def handle(request):
+            return full if header_of(request, "Leasehold-Attempt") == "1" else time_out(request)
 
         with mock.patch("time.monotonic", lambda: now[0]), self.assertLogs("leasehold"):
             stub = Stub(self, handle)
             app = self.limit(stub.url, timeout=0.2, when_unavailable="allow")
             self.assertEqual(get(app)[0], 503)
-            stub.handle = lambda request: None
+            stub.handle = time_out
             self.assertEqual([get(app)[0] for _ in range(3)], [200] * 3)
             now[0] += 2.1
             stub.handle = lambda request: problem(503, "LIMIT_REACHED", retryAfterMs=60_000)

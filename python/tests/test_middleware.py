@@ -17,7 +17,6 @@ from support import Case, Stub, forward, problem, response, shared_member
 
 from leasehold import AsyncClient, Client
 from leasehold.middleware import ASGIRateLimit, WSGIRateLimit, address_key, rate_limit_key
-from leasehold.middleware._breaker import CircuitBreaker
 
 
 def hello(environ, start_response):
@@ -209,6 +208,11 @@ class DecisionTest(MiddlewareCase):
         self.fails("INVALID_ARGUMENT", ASGIRateLimit, hello, Client(self.member.url).quota("a"))
 
 
+def down(_request):
+    """An outage that fails a request at once, because it is to last longer than the timeout."""
+    return problem(503, "NO_QUORUM", retryAfterMs=60_000)
+
+
 class OutageTest(MiddlewareCase):
     def test_the_option_or_else_the_quota_decides(self):
         for setting, option, status in (
@@ -221,7 +225,7 @@ class OutageTest(MiddlewareCase):
             stub = Stub(self, lambda request: forward(self.member, request))
             app = self.limit(url=stub.url, when_unavailable=option)
             self.assertIn("ratelimit", get(app)[1])
-            stub.handle = lambda request: None
+            stub.handle = down
             self.assertEqual([get(app)[0] for _ in range(4)], [status] * 4)
 
     def test_a_rejected_read_keeps_the_last_setting(self):
@@ -229,35 +233,45 @@ class OutageTest(MiddlewareCase):
         stub = Stub(self, lambda request: forward(self.member, request))
         app = self.limit(url=stub.url)
         get(app)
-        app._limiter._read_setting_at = 0
+        app._limiter._quota._transport.quota_policies._entries[self.name].read_at = -math.inf
         stub.handle = lambda one: problem(404, "NOT_FOUND") if one.startswith(b"GET") else forward(self.member, one)
         get(app)
-        stub.handle = lambda request: None
+        stub.handle = down
         self.assertEqual(get(app)[0], 200)
+
+    def test_limits_share_what_their_client_knows_of_the_quota(self):
+        stub = Stub(self, lambda request: forward(self.member, request))
+        quota = self.connect(stub.url).quota(self.name)
+        busy, quiet, unused = (WSGIRateLimit(hello, quota, timeout=30) for _ in range(3))
+        for setting, status in (("allow", 200), ("deny", 503)):
+            stub.handle = lambda request: forward(self.member, request)
+            get(quiet, "192.0.2.1")
+            self.define(self.name, tokens=100, whenUnavailable=setting)
+            get(busy)
+            stub.handle = down
+            self.assertEqual([get(app)[0] for app in (busy, quiet, unused)], [status] * 3)
 
     def test_only_probes_reach_a_cluster_that_is_down(self):
         now = [time.monotonic()]
         self.enter(mock.patch("time.monotonic", lambda: now[0]))
+        self.detect_no_stalls()
         stub = Stub(self, lambda request: forward(self.member, request))
-        app = self.limit(url=stub.url, when_unavailable="deny")
+        quota = self.connect(stub.url).quota(self.name)
+        app, other = (WSGIRateLimit(hello, quota, timeout=30, when_unavailable="deny") for _ in range(2))
         get(app, "192.0.2.1")  # It shows that the quota has no allowances, so there is nothing to refund.
-        stub.handle, stub.requests = lambda request: None, []
-        for requests in (6, 9, 12):  # Each take is sent three times.
-            self.assertEqual({(one[0], one[1]["retry-after"]) for one in (get(app) for _ in range(50))}, {(503, "1")})
+
+        def slowly_down(request):
+            now[0] += 20
+            return down(request)
+
+        stub.handle, stub.requests = slowly_down, []
+        for requests in (2, 3, 4):
+            responses = [get(one) for one in (app, other) * 25]
+            self.assertEqual({(one[0], one[1]["retry-after"]) for one in responses}, {(503, "1")})
             self.assertEqual(len(stub.requests), requests)
             now[0] += 2.1
         stub.handle = lambda request: forward(self.member, request)
         self.assertEqual([get(app)[0] for _ in range(3)], [200, 200, 429])
-
-    def test_parallel_requests_all_reach_the_cluster_after_a_time_without_requests(self):
-        now = [100.0]
-        self.enter(mock.patch("time.monotonic", lambda: now[0]))
-        breaker = CircuitBreaker(timeout=0.25)
-        for idle, probes in ((1, [True, False, False]), (15, [True, True, True]), (0, [False, False, False])):
-            breaker.failed(started=now[0])
-            breaker.failed(started=now[0])
-            now[0] += idle
-            self.assertEqual([breaker.start_probe() for _ in probes], probes)
 
     def test_a_frozen_member_costs_the_timeout_of_the_middleware(self):
         self.let_attempts_time_out()

@@ -8,7 +8,6 @@ import json
 import math
 import pickle
 import re
-import time
 import uuid
 from decimal import Decimal
 from unittest import mock
@@ -18,7 +17,6 @@ from test_middleware import MiddlewareCase, get
 
 from leasehold import AsyncClient, LeaseholdError
 from leasehold.middleware import ASGIRateLimit, address_key
-from leasehold.middleware._limiter import Limiter
 from leasehold.middleware._options import check_options
 from leasehold.middleware._outage import choice_for
 from leasehold.middleware._request import _warn_of_invalid_address
@@ -220,22 +218,3 @@ class OutageTableTest(MiddlewareCase):
             for code, expected in {"NO_QUORUM": status, "OVERLOADED": 503, "UNAUTHENTICATED": 503}.items():
                 stub.handle = returning(problem(503, code, retryable=False))
                 self.assertEqual(get(app)[0], expected, (spec, code))
-
-    def test_a_timeout_behind_a_backlog_is_an_overload_and_leaves_the_breaker_closed(self):
-        self.define(self.name, tokens=1000, shadow=True)
-        app, take = self.limit(), Limiter._take
-
-        async def overtaken(*arguments):
-            with mock.patch.object(Limiter, "_take", take):
-                for _ in range(64):
-                    get(app)
-            return await take(*arguments)
-
-        now = time.monotonic()
-        with mock.patch.object(Limiter, "_take", overtaken):
-            self.assertEqual(get(app)[0], 200)
-        later = time.monotonic() + 1
-        with mock.patch.object(Limiter, "_take", side_effect=LeaseholdError("UNREACHABLE", "no response in time")):
-            for at, status in ((now, 503), (later, 200)):
-                with mock.patch("time.monotonic", returning(at)):
-                    self.assertEqual([get(app)[0] for _ in range(3)], [status] * 3)

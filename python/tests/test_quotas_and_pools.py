@@ -11,7 +11,7 @@ from datetime import timedelta
 from unittest import mock
 
 from support import ROOT, Case, Stub, forward, free_port, response, shared_member, until
-from test_waiting_takes import body_of, header_of
+from test_waiting_takes import header_of
 
 
 def daily(tokens):
@@ -47,10 +47,9 @@ class QuotaTest(Case):
         self.assertTrue(all(quota.take() for _ in range(4)))
         self.assertGreater(time.monotonic() - start, 0.2)
 
-    def test_a_lost_reply_repeats_a_settle_but_not_a_try_take(self):
+    def test_a_lost_reply_charges_a_rate_again_but_not_a_settle(self):
         def sent(action):
-            """Without the peeks that follow a failed take, one of which comes from a background thread."""
-            return [one for one in stub.requests if f"/{action} ".encode() in one and "peek" not in body_of(one)]
+            return [one for one in stub.requests if f"/{action} ".encode() in one]
 
         def drop_first_take_and_first_settle(request):
             reply = forward(self.member, request)
@@ -59,14 +58,13 @@ class QuotaTest(Case):
         stub = Stub(self, drop_first_take_and_first_settle)
         client = self.connect([f"http://127.0.0.1:{free_port()}", stub.url])
         quota = client.quota(self.name)
-        self.assertEqual(self.fails("UNREACHABLE", quota.try_take, key="a").executed, "unknown")
-        until(lambda: client._transport.refunds._wakeup is None)
-        self.assertEqual((len(sent("take")), self.remaining()), (1, 9))
+        self.assertTrue(quota.try_take(key="a"))
+        self.assertEqual((len(sent("take")), self.remaining()), (2, 8))
         reservation = quota.reserve(5, key="a")
         for settles in (2, 3):
             reservation.settle(3)
             keys = [header_of(one, "Idempotency-Key") for one in sent("settle")]
-            self.assertEqual((keys, self.remaining()), (keys[:1] * settles, 6))
+            self.assertEqual((keys, self.remaining()), (keys[:1] * settles, 5))
 
     def test_integers_and_uuids_are_keys(self):
         for key in (0, -7, 2**70, uuid.uuid4()):

@@ -50,7 +50,7 @@ class BlockingTest(Case):
 
         async def delayed(connection, operation, argument, write=False):
             """The first read after a write takes a round trip. The first of all takes another, for TCP's handshake."""
-            if not write and connection._deadline < self.now:
+            if not write and connection._deadline() < self.now:
                 return await when_ready(connection, operation, argument)
             if write:
                 unanswered.setdefault(connection, self.now + self.round_trip * (1 if connection in started else 2))
@@ -61,8 +61,8 @@ class BlockingTest(Case):
                 frozen = self.frozen and connection.address[1] == self.frozen.listener.getsockname()
                 due = float("inf") if frozen else unanswered[connection]
                 if threading.get_ident() == caller:
-                    self.now = max(self.now, min(due, connection._deadline))
-                if due > connection._deadline:
+                    self.now = max(self.now, min(due, connection._deadline()))
+                if due > connection._deadline():
                     raise DeadlineError
                 del unanswered[connection]
             if not write:

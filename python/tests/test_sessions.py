@@ -91,7 +91,7 @@ class CodecTest(Case):
 
 class OpeningTest(SessionCase):
     def test_only_a_busy_client_opens_a_session(self):
-        wants = partial(session_pool.SessionPool(1).wants_another, True, {"leasehold-session": "json"})
+        wants = partial(session_pool.SessionPool(1).wants_another, {"leasehold-session": "json"})
         with mock.patch.object(session_pool, "BUSY_CALLS", 32):
             self.assertFalse(any(wants(step / 30) for step in range(300)))
             self.assertEqual([wants(20 + step / 40) for step in range(32)], [False] * 31 + [True])
@@ -109,17 +109,6 @@ class OpeningTest(SessionCase):
         quota = self.connect(relay.url).quota(self.name)
         self.assertTrue(all(quota.try_take(key="k") for _ in range(20)))
         self.assertEqual(relay.upgrade_count, 0)
-
-    def test_behind_a_proxy_only_takes_that_can_be_retried_use_sessions(self):
-        self.member.api("PUT", f"/v1/quotas/{self.name}-rate", bandwidths=[{"tokens": 100, "perMs": 1000}])
-        relay = Relay(self, self.member)
-        relay.edit = lambda response: response.replace(b" 200 OK\r\n", b" 200 OK\r\nVia: 1.1 Caddy\r\n")
-        client = self.warm(self.connect(relay.url))
-        before = relay.frames
-        self.assertTrue(all(client.quota(f"{self.name}-rate").try_take() for _ in range(5)))
-        self.assertEqual(relay.frames, before)
-        self.assertTrue(client.quota(self.name).try_take(key="k"))
-        self.assertEqual(relay.frames, before + 1)
 
     def test_a_refused_upgrade_fails_no_call_and_is_not_repeated_soon(self):
         self.enter(mock.patch.object(session_pool, "_PAUSE_MIN", 3600))
@@ -188,7 +177,7 @@ class ResultTest(SessionCase):
         self.assertEqual(relay.frames, before + 5)
 
         define(whenUnavailable="allow")
-        self.assertTrue(quota.try_take(key="k") and client._transport.fails_open[name])
+        self.assertTrue(quota.try_take(key="k") and client._transport.quota_policies.fails_open(name))
         define(whenUnavailable="allow", allowances=MONTH["allowances"])
         self.assertEqual(quota.try_take(key="k").limits[-1].used, 1)
         relay.cut("response")
@@ -253,14 +242,14 @@ class CutTest(SessionCase):
             )
         )
 
-    def test_a_rate_is_not_charged_twice(self):
+    def test_a_take_from_a_rate_is_sent_again_even_without_retry_budget(self):
         self.member.api("PUT", f"/v1/quotas/{self.name}-rate", bandwidths=[{"tokens": 10, "perMs": 86_400_000}])
         relay = Relay(self, self.member)
         quota = (client := self.connect(relay.url)).quota(f"{self.name}-rate")
         self.assertEqual(quota.try_take().remaining, 9)
         self.warm(client)
         relay.cut("response")
-        self.assertEqual(self.fails("UNREACHABLE", quota.try_take).executed, "unknown")
+        client._transport.state.budget.pay = lambda *_: (math.inf, None)
         self.assertEqual(quota.try_take().remaining, 7)
 
     def test_a_member_that_stays_silent_is_left(self):

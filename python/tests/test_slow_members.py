@@ -67,7 +67,7 @@ class SimulatedConnection:
 
 
 async def spend(runtime, seconds, deadline):
-    allowed = max(0.0, deadline - runtime.now())
+    allowed = max(0.0, deadline() - runtime.now())
     await runtime.sleep(min(seconds, allowed))
     if seconds > allowed:
         raise DeadlineError

@@ -10,7 +10,7 @@ from support import HANG, Case, Stub, problem, response, until
 from test_waiting_takes import queued
 
 from leasehold import AsyncClient, LeaseholdError
-from leasehold._quotas import take_request as _take_request
+from leasehold._transport import quota_policies
 
 TIMEOUT = 5
 OUTAGE = 30  # The number of failed attempts, each of which takes a second.
@@ -131,10 +131,10 @@ class OutageTest(Case):
         self.assertEqual(OUTAGE - len(self.script), TIMEOUT + 1)
 
     def test_only_recently_used_quotas_are_remembered(self):
-        with mock.patch.object(_take_request, "_KNOWN_QUOTAS_MAX", 2):
+        with mock.patch.object(quota_policies, "_QUOTAS_MAX", 2):
             for name in "abac":
                 self.client.quota(name).try_take()
-        self.assertEqual(list(self.client._transport.fails_open), ["a", "c"])
+        self.assertEqual(list(self.client._transport.quota_policies._entries), ["a", "c"])
         self.script = [problem(404, "QUOTA_NOT_FOUND")]
         self.fails("QUOTA_NOT_FOUND", self.client.quota("a").try_take)
-        self.assertEqual(list(self.client._transport.fails_open), ["c"])
+        self.assertEqual(list(self.client._transport.quota_policies._entries), ["c"])

@@ -22,6 +22,12 @@ TAKEN = response(200, {"taken": 1})
 
 
 class TransportTest(Case):
+    def error_of(self, stub):
+        """The message of a take that is not retried after a backoff."""
+        client = self.connect(stub.url)
+        client._transport.state.budget.pay = lambda *_: (math.inf, None)
+        return str(self.fails("UNREACHABLE", client.quota("q").try_take))
+
     def take(self, endpoints, **options):
         return self.connect(endpoints, **options).quota("q").try_take
 
@@ -140,7 +146,7 @@ class TransportTest(Case):
         whole = b'HTTP/1.1 200 OK\r\n\r\n{"taken":1}'
         take = self.take(Stub(self, lambda request: whole, close_after_response=True).url)
         self.assertTrue(take() and take())
-        self.fails("UNREACHABLE", self.take(Stub(self, lambda request: whole[:-1], close_after_response=True).url))
+        self.error_of(Stub(self, lambda request: whole[:-1], close_after_response=True))
 
     def test_malformed_and_oversized_responses_are_failures(self):
         ok = b"HTTP/1.1 200 OK\r\n"
@@ -157,7 +163,7 @@ class TransportTest(Case):
             (response(502, "Bad Gateway"), "not from a Leasehold member"),
             (response(307, {}, "Location: /elsewhere\r\n"), "not from a Leasehold member"),
         ):
-            self.assertIn(detail, str(self.fails("UNREACHABLE", self.take(Stub(self, lambda _, r=reply: r).url))))
+            self.assertIn(detail, self.error_of(Stub(self, lambda _, r=reply: r)))
 
     def test_a_response_that_never_ends_times_out(self):
         self.let_attempts_time_out()

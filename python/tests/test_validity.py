@@ -126,7 +126,7 @@ class SimulatedTest(Case):
 
     def test_a_slow_handshake_is_abandoned_only_once_and_a_fast_one_restores_the_timeout(self):
         async def slow_open(runtime, _endpoint, _context, _name, deadline, _adopt):
-            allowed.append(round(deadline - runtime.now(), 3))
+            allowed.append(round(deadline() - runtime.now(), 3))
             await runtime.sleep(min(handshake, allowed[-1]))
             if handshake > allowed[-1]:
                 raise DeadlineError

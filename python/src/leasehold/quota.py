@@ -116,7 +116,7 @@ class AsyncQuota:
             raise InvalidArgumentError(f"fail_open must be True or False; got {fail_open!r:.80}")
 
         def proceeds(error: LeaseholdError) -> bool:
-            return fail_open and error.code in OUTAGE and self._transport.fails_open.get(self._name, False)
+            return fail_open and error.code in OUTAGE and self._transport.quota_policies.fails_open(self._name) is True
 
         take, seconds = check_take(cost, key, plan), math.inf if wait is None else check_seconds(wait, "wait")
         in_outage: InOutage = "raise" if fail_open else "raise_if_new" if wait is None else "wait"
@@ -223,22 +223,22 @@ class AsyncQuota:
         timeout: float,
         proceeds: Callable[[LeaseholdError], bool] | None = None,
         in_outage: InOutage = "wait",
-        repeats_if_cut: int = 0,
+        patience: float = 0.0,
     ) -> Admission:
-        """If the caller `proceeds` despite an error, whatever was charged stays charged."""
+        """If the caller `proceeds` despite an error, whatever was charged stays charged. For `patience`, see `Call`."""
         transport, state = self._transport, self._transport.state
-        first = FirstAttempt(state, state.limits.calls)
+        first = FirstAttempt(state, state.limits.patient if patience else state.limits.calls)
         pending: WaitingTake | TakeRequest | None = None
         try:
             if wait > 0:
-                pending = WaitingTake(transport, self._name, take, wait, timeout, in_outage)
+                pending = WaitingTake(transport, self._name, take, wait, timeout, in_outage, patience)
                 admission = await pending.run()
             else:
-                result = await try_plain_take(transport, first, self._name, take, timeout, repeats_if_cut > 0)
+                result = await try_plain_take(transport, first, self._name, take, timeout, patience)
                 if isinstance(result, Admission):
                     return result
                 pending = result
-                admission = await pending.send(timeout, repeats_if_cut=repeats_if_cut)
+                admission = await pending.send(timeout)
         except BaseException as error:
             first.close()
             if pending is not None and not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
@@ -362,7 +362,7 @@ class Quota:
     def try_take(self, cost: int = 1, *, key: Key | None = None, plan: str | None = None) -> Admission:
         """Takes tokens if they are available.
 
-        With allowances, it is retried safely after a lost response. Otherwise it raises with `executed` "unknown".
+        It is sent again after a lost response, which can charge a rate twice, but never an allowance.
         """
         return run(self._quota.try_take(cost, key=key, plan=plan))
 

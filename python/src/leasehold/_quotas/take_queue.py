@@ -144,9 +144,16 @@ class WaitingTake:
     """One take with a wait. `timeout` bounds its requests beyond that wait. It is the `Observer` of those requests."""
 
     def __init__(
-        self, transport: Transport, name: str, take: Take, wait: float, timeout: float, in_outage: InOutage
+        self,
+        transport: Transport,
+        name: str,
+        take: Take,
+        wait: float,
+        timeout: float,
+        in_outage: InOutage,
+        patience: float,
     ) -> None:
-        self._transport, self._name, self._timeout = transport, name, timeout
+        self._transport, self._name, self._timeout, self._patience = transport, name, timeout, patience
         self._request = self._new_request(take)
         runtime, self._since = transport.runtime, time.monotonic()
         self._waiter = _Waiter(take, self._since + wait, runtime.wakeup(), in_outage, timeout)
@@ -190,12 +197,12 @@ class WaitingTake:
         self._waiter.outage = None
 
     def failed(self, error: LeaseholdError, since: float) -> None:
-        self._queue.failed(error, since, self._transport.fails_open.get(self._name, False))
+        self._queue.failed(error, since, self._transport.quota_policies.fails_open(self._name) is True)
         if self._waiter.outage is not None:
             raise error
 
     def why_waiting(self) -> str | None:
-        fails_open = self._transport.fails_open.get(self._name)
+        fails_open = self._transport.quota_policies.fails_open(self._name)
         if self._waiter.deadline < math.inf or self._queue.failing_since is None:
             return "until its wait ends"
         if fails_open and self._queue.may_give_up(self._waiter):
@@ -221,7 +228,9 @@ class WaitingTake:
                 "Leasehold-Retries-Within-Ms": str(int(min(left * 1000, _RETRIES_WITHIN_MS_MAX))),
             }
 
-        return TakeRequest(self._transport, [(self._name, take)], observer=self, current_headers=headers)
+        return TakeRequest(
+            self._transport, [(self._name, take)], observer=self, current_headers=headers, patience=self._patience
+        )
 
     def _is_final(self, admission: Admission) -> bool:
         """No window admits a cost above an allowance. Only an operator could, so a wait might never end."""
@@ -367,4 +376,4 @@ class WaitingTake:
             return None
 
     async def _send(self, request: TakeRequest) -> Admission:
-        return await request.send(self._timeout, repeat=True)
+        return await request.send(self._timeout)

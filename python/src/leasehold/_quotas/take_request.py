@@ -1,7 +1,8 @@
 """One take on the wire, from its first attempt until it is admitted, denied or abandoned.
 
 The cluster deduplicates a take by its Idempotency-Key only if it counts the take's usage, which it does for quotas with
-allowances. A client learns which these are from the responses, or else asks when it needs to know.
+allowances. A client learns which these are from the responses, or else asks before a refund. Every take is sent again
+if its outcome is unknown, so any other may be charged twice.
 
 A reservation is sent as an estimate. Members up to 0.4.0 reject that field, so the attempt is repeated without it, and
 the process omits it for a while. That loses little, because a cluster records no estimates until its last such member
@@ -22,7 +23,6 @@ from functools import lru_cache, partial
 from typing import Any
 
 from .._config.checks import path_of
-from .._runtime.core import lock
 from .._transport.call import Call, Observer, Reply
 from .._transport.first_attempt import send_first
 from .._transport.sending import FirstAttempt
@@ -38,11 +38,12 @@ UPGRADE_CHECK_INTERVAL = 10.0
 """How long a field is omitted after a member has rejected it."""
 _KNOWN_QUOTAS_MAX = 10_000
 _REFUND_TIMEOUT = 5.0
+_ATTEMPT_TIMEOUT_MIN, _ATTEMPT_TIMEOUT_MAX = 0.5, 1.0
 _NOT_SENT, _SENT_ONCE = Call("POST", "", attempts=0), Call("POST", "", attempts=1, maybe_executed=True)
 
 
 class TakeRequest:
-    """`many` selects the route for several quotas."""
+    """`many` selects the route for several quotas. For `patience`, see `Call`."""
 
     def __init__(
         self,
@@ -51,9 +52,10 @@ class TakeRequest:
         many: bool = False,
         observer: Observer | None = None,
         current_headers: Callable[[], dict[str, str]] | None = None,
+        patience: float = 0.0,
     ) -> None:
         self._transport, self._items, self._observer = transport, items, observer
-        self._key, self._current_headers = new_key(), current_headers
+        self._key, self._current_headers, self._patience = new_key(), current_headers, patience
         self._operation: tuple[str, str | None]
         if many:
             self._names, self._is_estimate = tuple(name for name, _ in items), False
@@ -72,29 +74,29 @@ class TakeRequest:
         """Continues a take whose first attempt has been sent with this key."""
         self._key, self._call, self._first = key, _SENT_ONCE, first
 
-    async def send(self, timeout: float, repeat: bool = False, repeats_if_cut: int = 0) -> Admission:
-        """Does not wait for tokens. With `repeat`, it is retried even if that may charge it twice."""
+    async def send(self, timeout: float) -> Admission:
+        """Does not wait for tokens."""
         until = time.monotonic() + timeout
         while True:
-            counted = self._transport.counted.get(self._names)
             call = self._prepare()
-            call.repeatable, call.logged = repeat or counted is True, counted is True
-            call.repeats_if_cut = repeats_if_cut
+            call.is_take, call.logged = True, self._transport.counted.get(self._names) is True
+            # A silent member must leave time to ask another. A shorter wait would charge twice after every hiccup.
+            call.attempt_timeout = min(_ATTEMPT_TIMEOUT_MAX, max(_ATTEMPT_TIMEOUT_MIN, timeout / 2))
+            call.connect_timeout = _ATTEMPT_TIMEOUT_MAX
             if call.current_headers is None:  # A session does not carry those.
                 call.operation = self._operation
-            try:
-                if (first := self._first) is None:
-                    reply = await self._transport.send(call, timeout)
-                else:
-                    self._first = None
-                    reply = await send_first(self._transport, call, timeout, False, first)
-            except LeaseholdError as error:
-                if call.repeatable or not (call.maybe_executed and error.retryable and await self._may_repeat(until)):
-                    raise
+            if (first := self._first) is None:
+                reply = await self._transport.send(call, timeout)
             else:
-                # STALE is about an earlier attempt, which a member has kept between two polls.
-                if not self._drops_estimate(reply) and (reply.code != "STALE" or time.monotonic() >= until):
-                    return self._decide(reply)
+                self._first = None
+                reply = await send_first(self._transport, call, timeout, False, first)
+            # STALE is about an earlier attempt, which a member has kept between two polls.
+            if not self._drops_estimate(reply) and (reply.code != "STALE" or time.monotonic() >= until):
+                admission = self._decide(reply)
+                if reply.is_late and not admission:  # It does not rule out the later attempts.
+                    self._admission = None
+                    self.abandon()
+                return admission
             timeout = max(0.001, until - time.monotonic())
 
     async def wait(
@@ -124,7 +126,7 @@ class TakeRequest:
             body = {**body, "estimate": True}
         call = Call("POST", self._path, body, headers, ("taken",))
         call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
-        call.observer, call.current_headers = self._observer, self._current_headers
+        call.observer, call.current_headers, call.patience = self._observer, self._current_headers, self._patience
         self._call = call
         return call
 
@@ -135,8 +137,9 @@ class TakeRequest:
         return rejected
 
     def _decide(self, reply: Reply) -> Admission:
+        record_reply(self._transport, reply)
         if len(self._names) == 1:
-            self._remember_setting(reply)
+            self._remember_policy(reply)
         if reply.code not in (None, "QUOTA_EXCEEDED"):
             raise reply.error()
         admission = self._admission = admission_of(reply)
@@ -150,42 +153,23 @@ class TakeRequest:
             known.clear()
         known[self._names] = counted
 
-    def _remember_setting(self, reply: Reply) -> None:
+    def _remember_policy(self, reply: Reply) -> None:
         """Members up to 0.4.0 do not send `whenUnavailable`, and show it only by failing open."""
-        known, name = self._transport.fails_open, self._names[0]
-        setting = "allow" if reply.body.get("how") == "unavailable" else reply.body.get("whenUnavailable")
-        if setting is not None and known.get(name) is (setting == "allow") and len(known) < _KNOWN_QUOTAS_MAX:
-            return  # The order matters only once there is something to evict.
-        with lock():
-            if reply.code == "QUOTA_NOT_FOUND":
-                known.pop(name, None)
-            elif setting is not None:
-                known[name] = setting == "allow"
-                known.move_to_end(name)
-                if len(known) > _KNOWN_QUOTAS_MAX:
-                    known.popitem(last=False)
+        policies, (name, take), how = self._transport.quota_policies, self._items[0], reply.body.get("how")
+        if reply.code == "QUOTA_NOT_FOUND":
+            policies.forget(name)
+        elif (setting := "allow" if how == "unavailable" else reply.body.get("whenUnavailable")) is not None:
+            policies.saw_take(name, setting == "allow", may_be_mapped=take.key is not None and how != "key")
 
-    async def _may_repeat(self, until: float) -> bool:
-        try:
-            return time.monotonic() < until and await self._counts(until, background=False)
-        except LeaseholdError:
-            return False
-
-    async def _counts(self, until: float, background: bool) -> bool:
+    async def _counts(self) -> bool:
         """Whether the cluster counts this take. A peek needs no other permission than the take."""
         if (counted := self._transport.counted.get(self._names)) is not None:
             return counted
         for name, take in self._items:
             if take.key is not None:
-                call = Call(
-                    "POST", _take_path(name), {**_fields(take), "peek": True}, expect=("taken",), repeatable=False
-                )
-                sent = (
-                    _send_once(self._transport, call)
-                    if background
-                    else self._transport.send(call, until - time.monotonic())
-                )
-                if (reply := await sent).code in (None, "QUOTA_EXCEEDED") and _is_counted(admission_of(reply)):
+                call = Call("POST", _take_path(name), {**_fields(take), "peek": True}, expect=("taken",))
+                reply = await _send_once(self._transport, call)
+                if reply.code in (None, "QUOTA_EXCEEDED") and _is_counted(admission_of(reply)):
                     self._remember(True)
                     return True
         return False
@@ -193,7 +177,7 @@ class TakeRequest:
     async def _undo(self) -> None:
         """One more attempt settles the outcome: either it is denied, or the take has been charged exactly once."""
         if self._admission is None:
-            if not await self._counts(0.0, background=True):
+            if not await self._counts():
                 return
             reply = await _send_once(self._transport, self._prepare())
             if self._drops_estimate(reply):
@@ -202,6 +186,12 @@ class TakeRequest:
                 raise LeaseholdError("OUTCOME_UNKNOWN", "the take was not decided", retryable=True)
             self._admission = self._decide(reply)
         await _refund(self._transport, self._items, self._admission, self._key)
+
+
+def record_reply(transport: Transport, reply: Reply) -> None:
+    """Call it with the response to each take or peek. A member without a quorum also fails open, or applies a block."""
+    is_decision = reply.code in (None, "QUOTA_EXCEEDED") and reply.body.get("how") != "unavailable"
+    transport.state.breaker.replied(time.monotonic(), is_decision and "reason" not in reply.body)
 
 
 def refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str | None = None) -> None:
@@ -248,7 +238,7 @@ async def _settle(transport: Transport, name: str, body: dict[str, Any], key: st
 
 async def _send_once(transport: Transport, call: Call) -> Reply:
     """For the thread of `Refunds`, which paces its own retries."""
-    call.background, call.repeatable, call.maybe_executed = True, False, True
+    call.background, call.repeatable, call.maybe_executed, call.patience = True, False, True, 0.0
     return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_timeout), cleanup=True)
 
 

@@ -10,7 +10,7 @@ from .._config.endpoint import Endpoint
 from .._runtime.core import Wakeup, lock
 from .._runtime.failures import DeadlineError, ProxyError, is_io_failure
 from ..errors import LeaseholdError
-from .call import WAIT_MAX, Reply
+from .call import BACKLOG_WAIT_MAX, WAIT_MAX, Reply
 from .connections import CONNECT_TIMEOUT_MAX
 from .http import Connection
 from .late_responses import keep_for_late_response
@@ -23,7 +23,7 @@ _WAITED_MAX = 7 * 86400
 
 async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, attempt_timeout: float) -> Reply:
     call, connections = sending.call, sending.state.connections
-    sending.sent, earlier = None, False
+    sending.sent, earlier, response = None, False, None
     try:
         if sending.first is None or (response := await _resume(sending, sending.first, attempt_timeout)) is None:
             earlier = call.maybe_executed
@@ -40,15 +40,15 @@ async def send_attempt(sending: Sending, endpoint: Endpoint, attempt: int, attem
     except OSError as error:
         if not is_io_failure(error):
             raise
-        sending.timed_out = isinstance(error, DeadlineError)
+        sending.timed_out, sending.semaphore.failed_at = isinstance(error, DeadlineError), time.monotonic()
         if isinstance(error, ProxyError):
             sending.proxy_error = f"{endpoint.url}: {error}"
         if sending.connection is not None and sending.sent is not None:
-            sending.cuts += not sending.timed_out
+            sending.was_cut = response is None and not sending.timed_out
             endpoint.skip(sending.connection.address)
             if sending.connection.session is not None:
                 connections.sessions.failed(time.monotonic())
-            if call.logged and isinstance(error, DeadlineError):
+            if call.awaits_late_replies and sending.timed_out:
                 keep_for_late_response(sending, Unanswered(sending.connection, endpoint, sending.sent, Wakeup()))
         raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
     finally:
@@ -63,8 +63,7 @@ async def _resume(sending: Sending, first: FirstAttempt, attempt_timeout: float)
     first.connection = None
     if first.failure is not None:
         raise first.failure
-    until = min(sending.deadline, first.started + attempt_timeout) if call.repeatable else sending.deadline
-    response = first.response or await connection.finish(until)
+    response = first.response or await connection.finish(sending.until(first.started + attempt_timeout))
     if response[0] != ENDED:
         return response
     connection.close()
@@ -89,17 +88,18 @@ async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, attempt_
         waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
         call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
     call.update_fields()
-    now, deadline = sending.runtime.now(), sending.deadline
+    now, deadline = sending.runtime.now(), sending.extend_deadline()
     # A call that cannot be repeated gains nothing by giving up early.
-    until = min(deadline, now + attempt_timeout) if call.repeatable or wait else deadline
+    end = now + attempt_timeout if call.repeatable or wait else math.inf
     if call.attempts is not None:
         attempt = call.attempts = call.attempts + 1
-    remaining = (deadline if call.logged else until) - now
+    remaining = (deadline if call.awaits_late_replies else min(deadline, end)) - now
+    remaining += BACKLOG_WAIT_MAX if call.patience and wait is None else 0.0
     if call.on_late_success is not None:  # Its success counts even after the call has timed out.
         remaining = max(remaining, call.expires - time.monotonic())
     request = encode_request(sending.client, endpoint, call, attempt, remaining)
     call.maybe_executed, sending.sent = True, sending.client.clock.now()
-    return await connection.exchange(request, until)
+    return await connection.exchange(request, sending.until(end))
 
 
 async def _connect(sending: Sending, endpoint: Endpoint, attempt_timeout: float) -> Connection:
@@ -117,18 +117,17 @@ async def _connect(sending: Sending, endpoint: Endpoint, attempt_timeout: float)
                 return connection
             connection.close()
     started = runtime.now()
-    until = min(
-        sending.deadline, started + max(attempt_timeout, sending.call.connect_timeout, connections.connect_timeout)
-    )
-    outlives = sending.call.separate_handshake and until == sending.deadline
+    until = sending.until(started + max(attempt_timeout, sending.call.connect_timeout, connections.connect_timeout))
+    outlives = sending.call.separate_handshake and until() == sending.deadline
     adopt = partial(connections.adopt_handshake, endpoint, time.monotonic()) if outlives else None
     try:
         context = client.secrets.context
         sending.connection = await Connection.open(runtime, endpoint, context, client.server_name, until, adopt)
     except DeadlineError:
-        sending.handshake_cut_short = outlives and runtime.now() >= until
+        sending.handshake_cut_short = outlives and runtime.now() >= until()
         # Handshakes may be slow at every member. Trying each for as long would use up the timeout.
-        connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, max(connections.connect_timeout, 2 * (until - started)))
+        waited = until() - started
+        connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, max(connections.connect_timeout, 2 * waited))
         raise
     took = runtime.now() - started
     connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, 2 * took)

@@ -27,6 +27,15 @@ class RetryBudget:
         if self.tokens < 50.0:
             self.tokens = min(50.0, self.tokens + 0.1)
 
+    def try_pay(self) -> bool:
+        """Pays for a retry if one is allowed now."""
+        with lock():
+            now = time.monotonic()
+            if self.tokens < 1 and now < self._last_retry + 1:
+                return False
+            self.tokens, self._last_retry = max(0.0, self.tokens - 1), now
+            return True
+
     def pay(self, delay: float, left: float, retried_at: float | None, outage: bool) -> tuple[float, float | None]:
         """Returns the delay before a retry, or infinity if the budget allows none, and the call's new `retried_at`.
 

@@ -13,6 +13,7 @@ from ..errors import InvalidArgumentError, LeaseholdError, closed_error
 from .older_members import facts_in, is_unknown
 
 WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
+BACKLOG_WAIT_MAX = 10.0  # The most that `Call.patience` adds to a timeout.
 OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
 
 
@@ -62,9 +63,10 @@ class Call:
     keeps_none: bool = False
     """Fields of the body that are None are sent as null, instead of being omitted."""
     repeatable: bool = True
-    """False if it must not be sent again once it may have been executed."""
-    repeats_if_cut: int = 0
-    """How often it is sent again anyway if its connection closes without a response, as when a member stops."""
+    """False if it is not sent again once it may have been executed, because its caller paces the retries."""
+    patience: float = 0.0
+    """For a middleware's take, the limit's timeout. The call then waits for retry budget instead of failing, and lasts
+    until this long after the client's last decided take, because until then it may only be behind a backlog."""
     persistent: bool = False
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     final: tuple[str, ...] = ()
@@ -90,6 +92,8 @@ class Call:
     """Once it returns true, the call raises `SupersededError` instead of waiting."""
     logged: bool = False
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
+    is_take: bool = False
+    """A take that does not wait for tokens. A late admission or denial counts, since a slow member is not down."""
     waiting_since: float | None = None
     """The `time.monotonic()` that sets a waiting take's place in the queue, at any member."""
     current_headers: Callable[[], dict[str, str]] | None = None
@@ -109,9 +113,8 @@ class Call:
     abort: Abort | None = None
 
     @property
-    def can_repeat(self) -> bool:
-        """Whether it survives a connection that is cut."""
-        return self.repeatable or self.repeats_if_cut > 0
+    def awaits_late_replies(self) -> bool:
+        return self.logged or self.is_take
 
     def update_fields(self) -> None:
         """Call it before each attempt."""
@@ -136,6 +139,8 @@ class Reply:
     """Another attempt of its call may have been executed."""
     code: str | None = None
     """Set if it is a problem."""
+    is_late: bool = False
+    """Its attempt had timed out, so a later one may have been executed."""
 
     def rejects(self, name: str) -> bool:
         """Whether the member is too old to know this field or query parameter. It has then executed nothing."""

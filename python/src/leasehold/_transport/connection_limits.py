@@ -20,9 +20,11 @@ from typing import Any
 
 from .._runtime.core import Wakeup, lock
 from .._runtime.timers import Workers
+from .call import Call
 
 _FILES_MAX = 16384
 _HANDSHAKES_MAX = 16
+_WINDOW_START, _CALLS_PER_GROWTH = 64, 16
 _POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
 _POLLS_PER_SECOND = 50
 _FIRST_POLL = 0.05
@@ -39,6 +41,8 @@ class FifoSemaphore:
         self.queue: OrderedDict[Any, None] = OrderedDict()
         self.answered_at = -math.inf
         """When a member last responded to a request that this semaphore admitted."""
+        self.failed_at = -math.inf
+        """When such a request last got no response."""
 
     @property
     def has_room(self) -> bool:
@@ -68,12 +72,40 @@ class FifoSemaphore:
                 self.queue.pop(first, None)
 
 
+class SlowStartSemaphore(FifoSemaphore):
+    """Grows toward `size_max` while callers queue.
+
+    Opening a connection for each request of a burst would keep the member, and this process, from deciding any of
+    them for so long that it looks like an outage. Only a distant cluster needs that many.
+    """
+
+    def __init__(self, size_max: int) -> None:
+        super().__init__(min(_WINDOW_START, size_max))
+        self._size_max, self._calls = size_max, 0
+
+    def enter(self, caller: Wakeup) -> None:
+        with lock():
+            if len(self.admitted) < _WINDOW_START:
+                self.size = min(_WINDOW_START, self._size_max)
+            super().enter(caller)
+
+    def leave(self, caller: object) -> None:
+        with lock():
+            if self.queue and caller in self.admitted:
+                self._calls += 1
+                if self._calls % _CALLS_PER_GROWTH == 0:
+                    self.size = min(self._size_max, self.size + 1)
+            super().leave(caller)
+
+
 class ConnectionLimits:
     """Together with the idle sessions, they use about half of the process's open files."""
 
     def __init__(self) -> None:
         unit = max(1, _open_files_max() // 32)
         self.renewals, self.cleanups, self.calls = FifoSemaphore(unit), FifoSemaphore(unit), FifoSemaphore(2 * unit)
+        self.patient = SlowStartSemaphore(2 * unit)
+        """For the middleware's takes. See `Call.patience`."""
         self.waiting, self.joining, self.rotating = FifoSemaphore(8 * unit), FifoSemaphore(unit), FifoSemaphore(unit)
         self.late, self.late_readers = FifoSemaphore(unit), Workers(unit)
         """Connections that stay open for a late response, and the threads that read those of renewals."""
@@ -86,7 +118,13 @@ class ConnectionLimits:
     @property
     def queued(self) -> int:
         """The requests that are about to need a connection."""
-        return sum(len(one.queue) for one in (self.renewals, self.cleanups, self.calls, self.joining, self.rotating))
+        semaphores = self.renewals, self.cleanups, self.calls, self.patient, self.joining, self.rotating
+        return sum(len(one.queue) for one in semaphores)
+
+    def for_call(self, call: Call, cleanup: bool) -> FifoSemaphore:
+        if cleanup:
+            return self.cleanups
+        return self.renewals if call.renewal else self.patient if call.patience else self.calls
 
     def add_waiter(self, waiter: Wakeup, target: Hashable) -> None:
         with lock():

@@ -12,7 +12,7 @@ from functools import partial
 from .._runtime.core import lock
 from .._runtime.failures import NetworkError, is_io_failure
 from ..errors import LeaseholdError
-from .call import Call, Reply
+from .call import BACKLOG_WAIT_MAX, Call, Reply
 from .http import FIRST_WAIT, POST_BYTES_MAX, Connection
 from .messages import encode_request, encode_session_request, encode_upgrade, reply_of
 from .retries import send
@@ -29,7 +29,7 @@ async def send_first(
 ) -> Reply:
     """Like `send`. `sent` is the call's first attempt, if the caller has made that itself."""
     state = client.state
-    first = sent or FirstAttempt(state, state.limits.cleanups if cleanup else state.limits.calls)
+    first = sent or FirstAttempt(state, state.limits.for_call(call, cleanup))
     try:
         if sent is None:
             if (request := _prepare(client, first, call, timeout)) is None:
@@ -44,9 +44,7 @@ async def send_first(
         raise
 
 
-def check_out(
-    client: ClientState, first: FirstAttempt, can_repeat: bool, needs_session: bool = False
-) -> Connection | None:
+def check_out(client: ClientState, first: FirstAttempt, needs_session: bool = False) -> Connection | None:
     """Gives the attempt a permit of its semaphore, and an idle session or connection, if that needs no waiting."""
     state, secrets, now = first.state, client.secrets, time.monotonic()
     if now >= secrets.fresh_until or client.disconnected or state.activity.draining:
@@ -55,7 +53,7 @@ def check_out(
     with lock():
         endpoint = first.endpoint = connections.endpoints[0]
         first.opened_with, first.started = (endpoint, secrets.credential, secrets.context), now
-        has_session = (can_repeat or not sessions.is_proxied) and sessions.newest(first.opened_with, now)
+        has_session = sessions.newest(first.opened_with, now)
         idle = sessions.idle if has_session else connections.idle[endpoint]
         if not idle or (needs_session and not has_session) or not first.semaphore.try_enter(first):
             return None
@@ -101,10 +99,11 @@ def check_in(client: ClientState, first: FirstAttempt) -> None:
 def _prepare(client: ClientState, first: FirstAttempt, call: Call, timeout: float) -> bytes | None:
     if call.attempts or call.maybe_executed or call.background or (call.abort is not None and call.abort.requested):
         return None
-    if (connection := check_out(client, first, call.can_repeat)) is None:
+    if (connection := check_out(client, first)) is None:
         return None
     call.update_fields()
-    remaining = timeout if call.logged or not call.repeatable else min(timeout, call.attempt_timeout)
+    remaining = timeout if call.awaits_late_replies else min(timeout, call.attempt_timeout)
+    remaining += BACKLOG_WAIT_MAX if call.patience else 0.0
     if connection.session is None:
         request = encode_request(client, first.endpoint, call, 1, remaining)
     else:
@@ -123,7 +122,7 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     if reply.code not in _DECISIONS:
         return None
     if client.uses_sessions and first.connection is not None and first.connection.session is None:
-        _upgrade_if_busy(client, first, first.connection, call, reply)
+        _upgrade_if_busy(client, first, first.connection, reply)
     check_in(client, first)
     if call.logged and reply.code != "QUOTA_EXCEEDED":
         # Any more than FIRST_WAIT was a stall.
@@ -133,12 +132,10 @@ def _finish(client: ClientState, first: FirstAttempt, call: Call) -> Reply | Non
     return reply
 
 
-def _upgrade_if_busy(
-    client: ClientState, first: FirstAttempt, connection: Connection, call: Call, reply: Reply
-) -> None:
+def _upgrade_if_busy(client: ClientState, first: FirstAttempt, connection: Connection, reply: Reply) -> None:
     connections, now = first.state.connections, time.monotonic()
     with lock():
-        is_wanted = connections.sessions.wants_another(call.can_repeat, reply.headers, now)
+        is_wanted = connections.sessions.wants_another(reply.headers, now)
         if is_wanted and connections.place_for(connection, first.endpoint) is not None:
             encode = partial(encode_upgrade, client, first.endpoint)
             connections.sessions.start_upgrade(connection, first.opened_with, encode, now)

@@ -26,6 +26,8 @@ from .._runtime.failures import DeadlineError, NetworkError, is_io_failure
 from .session import Response, Session
 
 T = TypeVar("T")
+Deadline = Callable[[], float]
+"""It is read before each wait, so it may move."""
 
 POST_BYTES_MAX = 4000  # Fits the smallest send buffer.
 _HEAD_MAX = 64 * 1024
@@ -62,7 +64,7 @@ class Connection:
         self._tls: ssl.SSLObject | None = None
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._buffer = bytearray()
-        self._deadline = 0.0
+        self._deadline: Deadline = _passed
         self._idle_until = 0.0
         self._used = False
         self.idle_since = -math.inf
@@ -77,11 +79,11 @@ class Connection:
         endpoint: Endpoint,
         context: ssl.SSLContext | None,
         name: str | None,
-        deadline: float,
+        deadline: Deadline,
         adopt: Callable[[Connection], bool] | None,
     ) -> Connection:
         """A connection that times out is closed, unless `adopt` returns true. Its new owner calls `late_handshake`."""
-        await endpoint.resolve(runtime, (deadline - runtime.now()) / 2)
+        await endpoint.resolve(runtime, (deadline() - runtime.now()) / 2)
         addresses = endpoint.addresses
         for index, address in enumerate(addresses):
             connection = None
@@ -100,18 +102,20 @@ class Connection:
                 if not isinstance(error, OSError) or not is_io_failure(error):
                     raise
                 endpoint.skip(address)
-                if index == len(addresses) - 1 or runtime.now() >= deadline:
+                if index == len(addresses) - 1 or runtime.now() >= deadline():
                     raise
         raise NetworkError("the name has no address")
 
     def late_handshake(self, wait: float) -> None:
         """After `open` has timed out, blocks for up to `wait` to complete the handshake."""
-        self.runtime, self._deadline = Runtime(), time.monotonic() + wait
+        self.runtime = Runtime()
+        self._wait_at_most(wait)
         run(self._connect())
         self.mark_idle()
 
     def mark_idle(self) -> None:
         """Makes it reusable, unless more than the last response has arrived."""
+        self._deadline = _passed  # It refers to the last call.
         if not self._buffer and not (self._used and self._incoming.pending):
             self.idle_since = time.monotonic()
             self._idle_until = self.idle_since + _IDLE_MAX
@@ -140,7 +144,7 @@ class Connection:
             return isinstance(error, BlockingIOError)
         return False
 
-    async def exchange(self, request: bytes, deadline: float) -> Response:
+    async def exchange(self, request: bytes, deadline: Deadline) -> Response:
         """Sends a request, and returns its response."""
         self._deadline, self._idle_until, self._used = deadline, 0.0, True
         if self._tls is None:
@@ -190,7 +194,7 @@ class Connection:
             self.mark_idle()
         return status, headers, body
 
-    async def finish(self, deadline: float) -> Response:
+    async def finish(self, deadline: Deadline) -> Response:
         """Waits for the response to `post`."""
         self._deadline = deadline
         if not self._buffer:
@@ -199,13 +203,17 @@ class Connection:
 
     async def late_response(self, wait: float) -> Response | None:
         """After `exchange` has timed out, returns the response if it begins to arrive within `wait`."""
-        self._deadline = self.runtime.now() + wait
+        self._wait_at_most(wait)
         try:
             await self._receive()
         except DeadlineError:
             return None
-        self._deadline = self.runtime.now() + _LATE_REST_MAX
+        self._wait_at_most(_LATE_REST_MAX)
         return await self._response()
+
+    def _wait_at_most(self, seconds: float) -> None:
+        until = self.runtime.now() + seconds
+        self._deadline = lambda: until
 
     async def _response(self) -> Response:
         if self.session is not None:
@@ -248,7 +256,7 @@ class Connection:
 
     async def _check_not_closed(self) -> None:
         """The peer may have left while this process was stalled. A request sent then would have an unknown outcome."""
-        self._deadline = -math.inf
+        self._deadline = _passed
         with contextlib.suppress(DeadlineError):
             await self._receive()
 
@@ -280,7 +288,7 @@ class Connection:
             except BlockingIOError as error:
                 if not is_io_failure(error):
                     raise
-            left = self._deadline - self.runtime.now()
+            left = self._deadline() - self.runtime.now()
             if left <= 0:
                 raise DeadlineError("no response in time")
             await self.runtime.ready(self.socket, write, min(left, step))
@@ -318,6 +326,10 @@ class Connection:
         data = self._buffer[:size]
         del self._buffer[:size]
         return data
+
+
+def _passed() -> float:
+    return -math.inf
 
 
 def _parse_head(head: str) -> tuple[int, dict[str, str], bool]:

@@ -1,4 +1,4 @@
-"""Keeps the connections of logged attempts that have timed out, because their success still counts."""
+"""Keeps the connections of attempts that have timed out, if their result still counts."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def keep_for_late_response(sending: Sending, one: Unanswered) -> None:
                 one.in_thread = limits.late_readers.submit(lambda: _read_in_thread(sending, one, on_success))
 
 
-async def late_success(sending: Sending) -> Reply | None:
-    """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
+async def late_reply(sending: Sending) -> Reply | None:
+    """An earlier attempt's success, or a take's denial, if one has arrived. The rest is left to the later attempts."""
     for one in sending.own_unanswered():
         outcome = await _late_outcome(sending, one, 0.0)
         if isinstance(outcome, Reply):
@@ -46,8 +46,11 @@ async def _late_outcome(sending: Sending, one: Unanswered, wait: float) -> Reply
         response = await one.connection.late_response(wait)
         if response is None:
             return "pending"
-        if response[0] == 200:
-            return reply_of(sending.client, sending.call, one.endpoint, response, one.sent, earlier=True)
+        if response[0] in (200, 429):
+            reply = reply_of(sending.client, sending.call, one.endpoint, response, one.sent, earlier=True)
+            reply.is_late = True
+            if reply.code is None or (sending.call.is_take and reply.code == "QUOTA_EXCEEDED"):
+                return reply
     except (OSError, LeaseholdError) as error:
         if isinstance(error, OSError) and not is_io_failure(error):
             raise

@@ -15,11 +15,12 @@ from .attempt import send_attempt
 from .backoff import backoff_max, jitter
 from .call import OUTAGE, Call, Reply
 from .http import FIRST_WAIT
-from .late_responses import late_success
+from .late_responses import late_reply
 from .sending import FirstAttempt, Sending, Wait
 from .state import ClientState, ProcessState
 
-REDIALS_MAX = 2  # The immediate retries after a member has stopped. One endpoint may lead to several members.
+_REDIALS_MAX = 2  # The immediate retries after a member or a proxy has stopped. One endpoint may lead to several.
+_BUDGET_POLL = 0.05
 _WARNING_INTERVAL = 60.0
 _FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
 
@@ -30,7 +31,7 @@ async def send(
     """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
     state = client.state if first is None else first.state
     runtime, limits = Runtime() if call.background else state.runtime, state.limits
-    semaphore = limits.cleanups if cleanup else limits.renewals if call.renewal else limits.calls
+    semaphore = limits.for_call(call, cleanup)
     meter = StallMeter(runtime, call.expires, call.superseded)
     started = meter.now() if first is None else first.started
     if first is not None and (first.response or first.failure):  # Otherwise the member was silent for the whole stall.
@@ -46,8 +47,10 @@ async def send(
         sending.close()
         if call.maybe_executed and isinstance(error, LeaseholdError):
             error.executed = "unknown"
-        if sending.unanswered and isinstance(error, LeaseholdError):
+        if call.logged and sending.unanswered and isinstance(error, LeaseholdError):
             state.write_timeout.timed_out(meter.now() - (sending.deadline - timeout))
+        if isinstance(error, LeaseholdError) and error.code == "UNREACHABLE" and sending.backlog_outlasted_it:
+            raise LeaseholdError("OVERLOADED", "the take timed out behind a backlog", True, error.executed) from None
         raise
     if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
         state.write_timeout.answered(client.clock.now() - reply.sent - meter.stalled)
@@ -71,7 +74,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
         if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
             raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
         any_timed_out = any_timed_out or sending.timed_out
-        attempt, sending.timed_out = attempt + 1, False
+        attempt, sending.timed_out, sending.was_cut = attempt + 1, False, False
         endpoint, credential = first.endpoint if first else connections.endpoints[0], client.secrets.credential
         attempt_timeout = min(4.0, call.attempt_timeout * 2 ** min((attempt - 1) // len(connections.endpoints), 4))
         attempted_at = first.started if first else time.monotonic()
@@ -107,7 +110,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 error.args = (f"{error}; {last_response}",)
             if error.code == "UNREACHABLE" and sending.proxy_error not in str(error):
                 error.args = (f"{error}; {sending.proxy_error}",)
-        if late := await late_success(sending):
+        if late := await late_reply(sending):
             return late
         if error.code in _FAILOVER:
             failed[endpoint] = error.code
@@ -124,30 +127,50 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
         some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(connections.endpoints)
         assumed = "Leasehold-Cluster-Id" in call.headers  # The caller has only guessed the cluster.
         retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours and not assumed)
-        if not retry or (call.maybe_executed and not call.repeatable and not sending.repeats):
+        if not retry or (call.maybe_executed and not call.repeatable):
             raise error
         # Trying each member once is free and immediate. Anything more is a retry.
-        delay = 0.0
+        delay = hint = 0.0
         if error.code not in _FAILOVER or connections.endpoints[0] in failed:
-            stopped = error.code == "SHUTTING_DOWN" or sending.repeats
-            if stopped and redials < REDIALS_MAX:
+            stopped = error.code == "SHUTTING_DOWN" or sending.was_cut
+            if stopped and redials < _REDIALS_MAX:
                 redials += 1
             else:
                 backoffs += 1
                 # The hint of a member that is stopping does not apply to the next one.
                 hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
-                delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent))
+                delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent or call.patience > 0))
         # A short stall times out all calls in flight, which no budget covers. The semaphore and timeout cap that rate.
         free = delay == 0 or call.persistent or sending.timed_out
+        if call.patience and not free and error.code in OUTAGE:
+            if not await _wait_for_retry(sending, hint, delay):
+                raise error
+            continue
         if not free:
             left, outage = sending.deadline - sending.runtime.now(), error.code in OUTAGE - {"OUTCOME_UNKNOWN"}
             delay, sending.retried_at = state.budget.pay(delay, left, sending.retried_at, outage)
-        if sending.runtime.now() + delay >= sending.deadline:
+        if sending.runtime.now() + delay >= sending.extend_deadline():
             raise error
         if sending.wait is not None and sending.runtime.now() - started >= min(client.timeout, _WARNING_INTERVAL):
             _warn_of_outage(state, call, error)
         if delay > 0:  # On a busy event loop, even a sleep of no time is slow.
             await sending.runtime.sleep(delay)
+
+
+async def _wait_for_retry(sending: Sending, hint: float, delay: float) -> bool:
+    """Waits for the backoff, and then for budget or the end of the outage. Returns False if there is no time left."""
+    state, runtime, failed_at = sending.state, sending.runtime, time.monotonic()
+    now = runtime.now()
+    if hint >= (left := sending.extend_deadline() - now):
+        return False
+    retry_at = now + min(delay, max(hint, left / 2, _BUDGET_POLL))  # The outage may end at any moment.
+    while (left := sending.extend_deadline() - now) > 0:
+        if now >= retry_at and (state.breaker.replied_at > failed_at or state.budget.try_pay()):
+            return True
+        await runtime.sleep(min(left, retry_at - now if now < retry_at else _BUDGET_POLL))
+        sending.client.check_open()
+        now = runtime.now()
+    return False
 
 
 def _warn_of_outage(state: ProcessState, call: Call, error: LeaseholdError) -> None:

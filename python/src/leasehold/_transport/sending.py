@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Hashable
 from dataclasses import dataclass, field
@@ -10,9 +11,9 @@ from .._config.endpoint import Endpoint
 from .._runtime.core import Wakeup
 from .._runtime.stalls import StallMeter
 from ..errors import LeaseholdError
-from .call import Call
+from .call import BACKLOG_WAIT_MAX, Call
 from .connection_limits import ConnectionLimits, FifoSemaphore
-from .http import Connection
+from .http import Connection, Deadline
 from .session import Response
 from .state import ClientState, ProcessState
 
@@ -95,15 +96,31 @@ class Sending:
     """The deadline has passed during a `separate_handshake`, so the member may only be far away."""
     retried_at: float | None = None
     """When it last retried, on the monotonic clock. None if the budget was empty from its first retry on."""
-    cuts: int = 0
-    """The attempts whose connection closed before the response."""
+    was_cut: bool = False
+    """The last attempt's connection closed under its request, as when a member stops or a proxy reloads."""
     proxy_error: str = ""
     """The latest redirect or rejection by a proxy, which an attempt that fails later must not hide."""
 
+    def __post_init__(self) -> None:
+        self._deadline_max = self.deadline + BACKLOG_WAIT_MAX if self.call.patience else math.inf
+        self._decision_seen = self.state.breaker.decided_at
+
+    def extend_deadline(self) -> float:
+        """Applies `Call.patience`, and returns the deadline."""
+        if self.call.patience and (decided_at := self.state.breaker.decided_at) > self._decision_seen:
+            # It counts from now, because this process may have been stalled since, and have decisions yet to read.
+            self._decision_seen, end = decided_at, self.runtime.now() + self.call.patience
+            self.deadline = max(self.deadline, min(self._deadline_max, end))
+        return self.deadline
+
+    def until(self, end: float) -> Deadline:
+        """The deadline of a step that lasts until `end` at most."""
+        return lambda: min(end, self.extend_deadline())
+
     @property
-    def repeats(self) -> bool:
-        """Whether `repeats_if_cut` allows another attempt."""
-        return 0 < self.cuts <= self.call.repeats_if_cut
+    def backlog_outlasted_it(self) -> bool:
+        """Whether takes were still being decided when its patience ran out."""
+        return min(self.deadline, self.runtime.now()) >= self._deadline_max
 
     async def admit(self) -> None:
         """Waits for the call's semaphore. While members answer the calls ahead, the time does not count."""
@@ -116,10 +133,15 @@ class Sending:
         semaphore, deadline = self.semaphore, self.deadline
         semaphore.enter(self.caller)
         while True:
-            self.deadline = min(self.call.not_after, deadline + max(0.0, semaphore.answered_at - queued_at))
+            extended = min(self._deadline_max, deadline + max(0.0, semaphore.answered_at - queued_at))
+            self.deadline = min(self.call.not_after, max(self.extend_deadline(), extended))
             if self.caller in semaphore.admitted:
                 return
-            if (left := self.deadline - self.runtime.now()) <= 0:
+            left = self.deadline - (now := self.runtime.now())
+            if left <= 0 and self.call.patience and semaphore.failed_at < queued_at:
+                # A burst can stall this process for so long that the calls ahead have yet to time out.
+                left = min(self.call.patience, self._deadline_max - now)
+            if left <= 0:
                 code = "OVERLOADED" if self.deadline == self.call.not_after else "UNREACHABLE"
                 detail = (
                     f"all {semaphore.size} of this client's connections for such requests are waiting for a response"

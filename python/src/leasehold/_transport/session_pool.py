@@ -38,8 +38,6 @@ class SessionPool:
         self.idle: list[Connection] = []
         self.upgrade: _Upgrade | None = None
         """The one that is under way."""
-        self.is_proxied = False
-        """A proxy's reload lets HTTP requests finish, but may cut WebSockets. Only a retry would hide that."""
         self._calls, self._counted_until = 0, -math.inf
         self._pause, self._paused_until = _PAUSE_MIN, -math.inf
 
@@ -61,10 +59,9 @@ class SessionPool:
     def has_room(self) -> bool:
         return len(self.idle) < self._size
 
-    def wants_another(self, can_repeat: bool, headers: Mapping[str, str], now: float) -> bool:
+    def wants_another(self, headers: Mapping[str, str], now: float) -> bool:
         """Call it under the lock, with the response to each first attempt over HTTP."""
-        self.is_proxied = "server" in headers or "via" in headers  # A member sends neither.
-        if headers.get("leasehold-session") != "json" or (self.is_proxied and not can_repeat):
+        if headers.get("leasehold-session") != "json":
             return False
         if now >= self._counted_until:
             self._calls, self._counted_until = 0, now + 1

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import os
 import socket
-from collections import OrderedDict
 from collections.abc import Callable
 
 from .._config.endpoint import Endpoint
@@ -15,9 +14,11 @@ from .._runtime.core import Runtime, current_pid, lock
 from ..errors import closed_error
 from .activity import Activity
 from .backoff import RetryBudget
+from .breaker import CircuitBreaker
 from .cleanups import Cleanups
 from .connection_limits import ConnectionLimits
 from .connections import Connections
+from .quota_policies import QuotaPolicies
 from .refunds import Refunds
 from .sequences import Sequences, sequences_of
 
@@ -51,6 +52,7 @@ class ProcessState:
         self.activity = Activity()
         self.refunds = Refunds(len(endpoints))
         self.budget = RetryBudget()
+        self.breaker = CircuitBreaker()
         self.write_timeout = WriteTimeout()
         self.warned_at = -math.inf
 
@@ -80,8 +82,7 @@ class ClientState:
         self.disconnected = False
         self.counted: dict[tuple[str, ...], bool] = {}
         """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
-        self.fails_open: OrderedDict[str, bool] = OrderedDict()
-        """Whether a quota's `whenUnavailable` was "allow" at its last take. The least recently used come first."""
+        self.quota_policies = QuotaPolicies()
         self.warned_jobs: set[tuple[str, str]] = set()
         """The name and topic of each warning that `run_once` logs only once."""
 

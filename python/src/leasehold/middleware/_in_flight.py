@@ -26,7 +26,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from .._config.plain import plain
-from .._quotas.take_request import send_settle
+from .._quotas.take_request import record_reply, send_settle
 from .._quotas.takes import TOKENS_MAX, Admission, Take, admission_of, settle_body
 from .._runtime.core import Wakeup, lock
 from .._transport.call import OUTAGE, Call, Reply
@@ -155,7 +155,9 @@ class Attempt:
     async def _peek(self, take: Take) -> _Reading:
         body = {"cost": take.cost, "key": take.key, "plan": take.plan, "peek": True}
         call = Call("POST", f"{self._quota._path}/take", body, expect=("taken",), separate_handshake=True)
+        call.is_take, call.patience = True, self._timeout
         reply = await self._transport.send(call, self._timeout)
+        record_reply(self._transport, reply)
         if reply.code not in (None, "QUOTA_EXCEEDED"):
             raise reply.error()
         admission = admission_of(reply)

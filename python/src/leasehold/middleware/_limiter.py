@@ -20,15 +20,13 @@ from .._config.plain import plain
 from .._quotas.take_request import refund
 from .._quotas.takes import Admission, Take
 from .._runtime.failures import is_from_signal_handler
-from .._transport.call import OUTAGE, Call
-from .._transport.retries import REDIALS_MAX
+from .._transport.call import OUTAGE
 from ..errors import InvalidArgumentError, LeaseholdError
 from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
-from ._breaker import Backlog, CircuitBreaker
 from ._in_flight import Attempt
 from ._options import RateLimitOptions, check_options, ineffective_options, to_cost
-from ._outage import FORBIDDEN, Policy, choice_for
+from ._outage import FORBIDDEN, choice_for, read_policy
 from ._request import NO_KEY, Request, RequestHeaders, Response, TrustedProxies, join_headers, key_of_address, to_key
 from ._stacking import merge_headers, record_charge
 
@@ -50,7 +48,6 @@ _CAUSES = {
     "WRONG_CLUSTER": "this service's endpoints belong to another cluster",
     "CLOSED": "this service's client is closed",
 }
-_SETTING_MAX_AGE = 10.0
 _TIMEOUT_WARNING_INTERVAL = 60.0
 _WARNINGS_MAX = 100
 _KEYLESS_TO_WARN = 100
@@ -100,10 +97,7 @@ class Limiter:
         self._proxies = TrustedProxies(options["trusted_proxies"])
         self.wait = check_seconds(options["wait"], "wait")
         self._timeout = check_seconds(options["timeout"], "timeout", 0.001, 3600)
-        self._backlog = Backlog()
-        self._breaker = CircuitBreaker(self._timeout)
-        self._policy: Policy = "unknown"
-        self._read_setting_at = -math.inf if options["when_unavailable"] is None else math.inf
+        self._has_logged_outage = False
         self._warn_of_timeout_at = -math.inf
         self._warned: set[str] = set()
         self._keyless_until_warning: float = _KEYLESS_TO_WARN
@@ -174,23 +168,21 @@ class Limiter:
             )
 
     async def charge(self, take: Take) -> Passed | Rejected:
-        probing, started = self._breaker.open, time.monotonic()
-        if probing and not self._breaker.start_probe():
+        breaker, started = self._quota._transport.state.breaker, time.monotonic()
+        probing = breaker.is_open(self._timeout)
+        if probing and not breaker.start_probe(self._timeout, started):
+            self._log_outage(breaker.cause)
             return self._undecided(self._fails_open)
-        number = self._backlog.begin()
         try:
             # A probe does not wait for tokens, because other requests depend on its result.
             sent, admission, attempt = await self._admit(take, 0.0 if probing else self.wait)
-            if probing:
-                self._breaker.succeeded()
-                log.warning("rate limit %s: the cluster decides requests again", self._name)
-                if self.wait and not admission:
-                    sent, admission, attempt = await self._admit(take, self.wait)
+            if probing and self.wait and not admission:
+                sent, admission, attempt = await self._admit(take, self.wait)
         except LeaseholdError as error:
             return self._failed(error, started)
-        if not admission._failed_open:
-            self._backlog.decided(number)
-        self._breaker.succeeded()
+        if self._has_logged_outage:
+            self._has_logged_outage = False
+            log.warning("rate limit %s: the cluster decides requests again", self._name)
         try:
             await self._read_setting()
         except BaseException:
@@ -288,25 +280,21 @@ class Limiter:
         return take, await attempt.admit(wait, partial(self._take, take)), attempt
 
     async def _take(self, take: Take, wait: float) -> Admission:
-        """A member that stops can close a connection under a request. Charging a rate twice is better than a 503."""
-        return await self._quota._admit(take, wait, self._timeout, self._passes_despite, repeats_if_cut=REDIALS_MAX)
+        return await self._quota._admit(take, wait, self._timeout, self._passes_despite, patience=self._timeout)
 
     def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
-        if error.code == "UNREACHABLE" and self._backlog.explains_timeout(started):
-            error = LeaseholdError("OVERLOADED", "the request timed out behind a backlog")
+        breaker, now = self._quota._transport.state.breaker, time.monotonic()
         if error.code in OUTAGE:
-            was_open = self._breaker.open
-            self._breaker.failed(started)
-            name, outcome = self._name, "pass unchecked" if self._fails_open else "get 503"
-            if self._breaker.open and not was_open:
-                log.warning("rate limit %s: requests %s during an outage: %s", name, outcome, error)
-            elif not was_open and started >= self._warn_of_timeout_at:
-                self._warn_of_timeout_at = time.monotonic() + _TIMEOUT_WARNING_INTERVAL
+            breaker.failed(started, now, str(error))
+            if breaker.is_open(self._timeout):
+                self._log_outage(breaker.cause)
+            elif started >= self._warn_of_timeout_at:
+                self._warn_of_timeout_at = now + _TIMEOUT_WARNING_INTERVAL
                 text = "rate limit %s: requests without a decision within timeout (%g s) %s: %s"
-                log.warning(text, name, self._timeout, outcome, error)
+                log.warning(text, self._name, self._timeout, self._outage_outcome, error)
             return self._undecided(self._fails_open)
         # Also after LIMIT_REACHED, or the open breaker would pass the requests that the cluster refuses.
-        self._breaker.succeeded()
+        breaker.replied(now, is_decision=False)
         if "costMax" in (facts := error._facts):
             detail = str(error).removeprefix(f"{error.code}: ")
             return _rejected("QUOTA_EXCEEDED", detail, {}, cost=facts.get("cost"), limit=facts["costMax"])
@@ -315,11 +303,17 @@ class Limiter:
         self._warn(f"a request was not decided: {error if error.code in FORBIDDEN else error.code}")
         return self._undecided(choice == "allow", error.code)
 
+    def _log_outage(self, cause: str) -> None:
+        if not self._has_logged_outage:
+            self._has_logged_outage = True
+            log.warning("rate limit %s: requests %s during an outage: %s", self._name, self._outage_outcome, cause)
+
     def _choice_for(self, code: str) -> str:
-        policy = self._policy
-        if policy == "unknown" and self._quota._transport.fails_open.get(self._name):
-            policy = "allow_in_outage"
-        return choice_for(code, self._options, policy)
+        return choice_for(code, self._options, self._quota._transport.quota_policies.policy(self._name))
+
+    @property
+    def _outage_outcome(self) -> str:
+        return "pass unchecked" if self._fails_open else "get 503"
 
     @property
     def _fails_open(self) -> bool:
@@ -334,30 +328,15 @@ class Limiter:
         return Passed() if allow else _rejected(code, detail, {"retry-after": "1"}, retryAfterMs=1000)
 
     async def _read_setting(self) -> None:
-        """Caches the quota's policy, which cannot be read once it is needed.
-
-        A take reports less: only what happens to its own key in an outage, and nothing from members up to 0.4.0.
-        """
-        if (now := time.monotonic()) < self._read_setting_at:
+        """Keeps the client's copy of the quota's policy current, if this limit follows it."""
+        if self._options["when_unavailable"] is not None:
             return
-        self._read_setting_at = now + 1
-        transport = self._quota._transport
-        try:
-            reply = await transport.send(Call("GET", self._quota._path, separate_handshake=True), self._timeout)
-        except LeaseholdError:
-            return
-        if reply.code not in (None, "FORBIDDEN"):
-            return
-        self._read_setting_at = now + _SETTING_MAX_AGE
-        if reply.code == "FORBIDDEN":
-            self._policy = "unknown"
-        elif reply.body.get("whenUnavailable") == "allow":
-            self._policy = "allow"
-        else:
-            self._policy = "allow_in_outage" if reply.body.get("shadow") else "deny"
+        transport, name = self._quota._transport, self._quota._name
+        if transport.quota_policies.start_read(name, time.monotonic()):
+            await read_policy(self._quota, self._timeout)
         if self.wait == math.inf and self._fails_open:
             self._warn("the quota fails open, but wait=inf outlasts every outage; pass a finite wait", "wait")
-        if self._policy == "unknown" and self._name not in transport.fails_open:
+        if transport.quota_policies.is_unknowable(name):
             self._warn("cannot read whenUnavailable, so an outage means 503; grant quota:read, or set when_unavailable")
 
     async def _call(self, callback: Callable[..., Any], *arguments: object) -> Any:

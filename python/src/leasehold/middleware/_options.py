@@ -35,7 +35,10 @@ class RateLimitOptions(TypedDict, total=False):
     wait: Duration
     """How long a request may wait for tokens. Default: 0."""
     timeout: Duration
-    """How long it waits for the cluster's decision, in addition to `wait` and to connecting. Default: 0.25."""
+    """How long it waits for the cluster's decision, in addition to `wait` and to connecting. Default: 0.25.
+
+    While the cluster decides other takes of this client, a request waits up to 10 s longer.
+    """
     count: Collection[int] | Callable[[Response, Request], bool | Awaitable[bool]] | None
     """The statuses that count against the limit, or a function that returns whether a response does. Default: all.
 

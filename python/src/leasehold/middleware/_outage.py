@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Literal
 
-from .._transport.call import OUTAGE
+from .._transport.call import OUTAGE, Call
+from .._transport.quota_policies import Policy
+from ..errors import LeaseholdError
+from ..quota import AsyncQuota
 from ._options import RateLimitOptions
-
-Policy = Literal["unknown", "deny", "allow", "allow_in_outage"]
-"""The quota as last seen. A shadow quota allows only in an outage, as does one that is known only from its takes."""
 
 FORBIDDEN = {"FORBIDDEN", "UNAUTHENTICATED"}
 # Failing open on these would disable the limit for good, or let a flood of requests disable it.
@@ -27,3 +27,18 @@ def choice_for(code: str, options: RateLimitOptions, policy: Policy) -> Literal[
     if options["when_unavailable"] is not None:
         return options["when_unavailable"]
     return "allow" if policy == "allow" or (policy == "allow_in_outage" and code in OUTAGE) else "deny"
+
+
+async def read_policy(quota: AsyncQuota, timeout: float) -> None:
+    """Reads the quota into its client's cache. After a failure, the cache keeps what it has."""
+    transport = quota._transport
+    try:
+        reply = await transport.send(Call("GET", quota._path, separate_handshake=True), timeout)
+    except LeaseholdError:
+        return
+    if reply.code == "FORBIDDEN":
+        transport.quota_policies.saw_read(quota._name, None)
+    elif reply.code is None:
+        in_outage: Policy = "allow_in_outage" if reply.body.get("shadow") else "deny"
+        policy: Policy = "allow" if reply.body.get("whenUnavailable") == "allow" else in_outage
+        transport.quota_policies.saw_read(quota._name, policy)

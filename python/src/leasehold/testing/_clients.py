@@ -21,15 +21,15 @@ from .._leases.drain import Drain
 from .._runtime.clock import Clock
 from .._runtime.core import Runtime, lock, run
 from .._transport.backoff import RetryBudget
+from .._transport.breaker import CircuitBreaker
 from .._transport.transport import Transport
 from ..errors import LeaseholdError, LeaseLostError
 from ..lease import Grant
-from ..middleware._limiter import Limiter
 from ..pool import AsyncPool
 
 T = TypeVar("T")
 
-_TRACKED = (Transport, Limiter, AsyncPool)
+_TRACKED = (Transport, AsyncPool)
 _initialize_transport = Transport.__init__
 _instances: weakref.WeakSet[object] = weakref.WeakSet()
 _url: str | None = None
@@ -44,11 +44,6 @@ def redirect(url: str) -> None:
         _reinitialize(transport, url)
     for pool in _all(AsyncPool):
         pool._map, pool._etag, pool._order, pool._confirmed_at = None, None, (0, 0, 0), -math.inf
-    for limiter in _all(Limiter):
-        limiter._policy = "unknown"
-        if limiter._read_setting_at < math.inf:
-            limiter._read_setting_at = -math.inf
-    forget_outage()
 
 
 def detach() -> None:
@@ -62,9 +57,7 @@ def detach() -> None:
 def forget_outage() -> None:
     """Refills the retry budgets and closes the circuit breakers."""
     for transport in _all(Transport):
-        transport.state.budget = RetryBudget()
-    for limiter in _all(Limiter):
-        limiter._breaker.succeeded()
+        transport.state.budget, transport.state.breaker = RetryBudget(), CircuitBreaker()
 
 
 def end_work() -> None:

@@ -1,0 +1,173 @@
+"""How long a take lasts, and where it is sent, on simulated clocks; and the circuit breaker and policy cache."""
+
+import json
+import math
+import unittest
+from unittest import mock
+
+from support import Case
+from test_middleware import get, hello
+
+from leasehold._runtime.core import Wakeup
+from leasehold._runtime.failures import DeadlineError, NetworkError
+from leasehold._transport.breaker import CircuitBreaker
+from leasehold._transport.connection_limits import SlowStartSemaphore
+from leasehold._transport.quota_policies import QuotaPolicies
+from leasehold.middleware import WSGIRateLimit
+
+ADMITTED = 200, {}, b'{"taken": 1, "how": "key", "whenUnavailable": "allow"}'
+FAILED_OPEN = 200, {}, b'{"taken": 1, "how": "unavailable"}'
+DENIED = 429, {}, b'{"code": "QUOTA_EXCEEDED"}'
+STEP = 0.01
+
+
+class Connection:
+    address = session = None
+
+    def __init__(self, test, host):
+        self.test, self.host, self.due, self.response = test, host, math.inf, None
+
+    def reusable(self):
+        return False
+
+    def close(self):
+        pass
+
+    async def exchange(self, _request, deadline):
+        delay, self.response = self.test.members[self.host]
+        self.due = self.test.now + delay
+        self.test.sent_to.append(self.host)
+        while self.test.now < self.due:
+            if self.test.now >= deadline():
+                raise DeadlineError
+            self.test.sleep(STEP)
+        return self.response
+
+    async def late_response(self, _wait):
+        return self.response if self.test.now >= self.due else None
+
+
+class TakeTest(Case):
+    def setUp(self):
+        super().setUp()
+        self.let_attempts_time_out()
+        self.detect_no_stalls()
+        self.now = self.down_until = self.busy_until = 0.0
+        self.sent_to, self.refused = [], 0
+        self.enter(mock.patch.multiple("time", monotonic=lambda: self.now, sleep=self.sleep))
+        self.enter(mock.patch("leasehold._transport.first_attempt._prepare", lambda *_: None))  # It needs a socket.
+        self.enter(mock.patch("leasehold._transport.http.Connection.open", self.open))
+        self.enter(mock.patch("leasehold.middleware._limiter.log"))
+
+    def start(self, **members):
+        """Each member is the delay of its responses, and the response."""
+        self.members, self.client = members, self.connect([f"http://{name}.invalid" for name in members], timeout=5)
+        self.state, self.quota = self.client._transport.state, self.client.quota("q")
+        self.client._transport.counted["q",] = False  # There is nothing to refund in the background.
+
+    def sleep(self, seconds):
+        self.now += max(seconds, 1e-6)
+        if self.now < self.busy_until:
+            self.state.breaker.replied(self.now, is_decision=True)
+
+    async def open(self, _runtime, endpoint, *_):
+        if self.now < self.down_until:
+            self.refused += 1
+            raise NetworkError
+        return Connection(self, endpoint.host.removesuffix(".invalid"))
+
+    def request(self, timeout):
+        """Returns the status, and the code of a rejection."""
+        status, _, body = get(WSGIRateLimit(hello, self.quota, timeout=timeout, when_unavailable="deny"))
+        return status, None if status == 200 else json.loads(body)["code"]
+
+    def test_a_request_waits_out_a_restart_without_retry_budget_and_sends_once_a_second(self):
+        self.start(a=(0, ADMITTED))
+        self.state.budget.tokens, self.down_until = 0.0, 20
+        self.assertEqual(self.request(timeout=30), (200, None))
+        self.assertLessEqual(self.refused, 22)
+
+    def test_a_request_fails_only_at_its_timeout_but_a_direct_take_at_once(self):
+        self.start(a=(0, ADMITTED))
+        self.state.budget.tokens, self.down_until = 0.0, math.inf
+        self.assertEqual(self.request(timeout=3), (503, "NO_QUORUM"))
+        self.assertAlmostEqual(self.now, 3, places=2)
+        self.fails("UNREACHABLE", self.quota.try_take, key="k")
+        self.assertLess(self.now, 3.2)
+
+    def test_a_request_waits_while_other_takes_are_decided(self):
+        self.start(a=(0.4, DENIED))
+        self.busy_until = math.inf
+        self.assertEqual((self.request(timeout=0.05), self.sent_to), ((429, "QUOTA_EXCEEDED"), ["a"]))
+
+    def test_the_wait_ends_with_the_decisions_or_at_its_bound(self):
+        for busy, code, lasts in ((2, "NO_QUORUM", 2.25), (math.inf, "OVERLOADED", 10.25)):
+            self.start(a=(math.inf, None))
+            started, self.busy_until = self.now, self.now + busy
+            self.assertEqual(self.request(timeout=0.25), (503, code))
+            self.assertAlmostEqual(self.now - started, lasts, delta=3 * STEP)
+
+    def test_a_direct_take_keeps_its_timeout_behind_a_backlog(self):
+        self.start(a=(math.inf, None))
+        self.busy_until = math.inf
+        self.fails("UNREACHABLE", self.quota.try_take, key="k")
+        self.assertAlmostEqual(self.now, 5, delta=3 * STEP)
+
+    def test_a_silent_member_is_left(self):
+        for take in (lambda: self.quota.try_take(key="k"), lambda: self.request(timeout=1)[0] == 200):
+            self.start(a=(math.inf, None), b=(0, ADMITTED))
+            self.assertTrue(take())
+        self.assertEqual(self.sent_to, ["a", "b"] * 2)
+
+    def test_the_late_reply_of_a_slow_member_counts(self):
+        self.start(a=(0.8, DENIED), b=(0.8, DENIED))
+        self.assertEqual(self.request(timeout=1), (429, "QUOTA_EXCEEDED"))
+        self.start(**dict.fromkeys("abcde", (1.5, FAILED_OPEN)))
+        self.assertTrue(self.quota.try_take(key="k"))
+
+
+class BreakerTest(unittest.TestCase):
+    def breaker(self, *failures):
+        breaker = CircuitBreaker()
+        for started, ended in failures:
+            breaker.failed(started, ended, "")
+        return breaker
+
+    def test_it_opens_for_the_limits_whose_timeout_a_silence_has_outlasted(self):
+        breaker = self.breaker((0, 1), (1, 2))
+        self.assertEqual([breaker.is_open(timeout) for timeout in (1, 2, 3)], [True, True, False])
+        breaker.replied(2, is_decision=False)
+        self.assertFalse(breaker.is_open(1))
+
+    def test_neither_one_stall_nor_quick_failures_nor_a_lack_of_requests_opens_it(self):
+        for failures in ([(0, 5), (0.1, 5.1)], [(0, 0.1), (0.1, 0.2), (0.2, 0.3)], [(0, 0.1), (60, 60.1)]):
+            self.assertFalse(self.breaker(*failures).is_open(1), failures)
+
+    def test_one_request_probes_unless_there_were_none_for_a_while(self):
+        for now, probes in ((2, [False] * 3), (3, [True, False, False]), (15, [True] * 3)):
+            breaker = self.breaker((0, 1), (1, 2))
+            self.assertEqual([breaker.start_probe(1, now) for _ in probes], probes)
+
+
+class PolicyTest(unittest.TestCase):
+    def test_a_take_overrules_a_read_unless_its_key_may_be_mapped_and_either_way_causes_another(self):
+        for may_be_mapped, expected in ((False, "allow_in_outage"), (True, "deny")):
+            policies = QuotaPolicies()
+            self.assertTrue(policies.start_read("q", 0))
+            policies.saw_read("q", "deny")
+            self.assertFalse(policies.start_read("q", 5))
+            policies.saw_take("q", True, may_be_mapped)
+            self.assertEqual((policies.policy("q"), policies.start_read("q", 5)), (expected, True))
+
+
+class SlowStartTest(unittest.TestCase):
+    def test_it_grows_only_during_a_burst(self):
+        semaphore, callers = SlowStartSemaphore(70), [Wakeup() for _ in range(500)]
+        for caller in callers:
+            semaphore.enter(caller)
+        sizes = []
+        for caller in callers:
+            sizes.append(len(semaphore.admitted))
+            semaphore.leave(caller)
+        semaphore.enter(Wakeup())
+        self.assertEqual((sizes[0], max(sizes), semaphore.size), (64, 70, 64))
