@@ -10,6 +10,7 @@ import type { Case } from './case.js'
 const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url))
 /** Compiling the client would take longer than most cases, so its bytecode is cached, outside the sources. */
 const PYTHON_FLAGS = ['-u', '-X', `pycache_prefix=${pathOf('test/dist/pycache')}`]
+const NOT_INHERITED = /^(LEASEHOLD_.*|_|PYTHONDONTWRITEBYTECODE)$/
 
 export class DriverProcess<Message> {
   readonly child: ChildProcessWithoutNullStreams
@@ -29,7 +30,7 @@ export class DriverProcess<Message> {
   }
 
   constructor(test: Case, program: string, args: readonly string[], variables: NodeJS.ProcessEnv = {}) {
-    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('LEASEHOLD_') && name !== '_')
+    const inherited = Object.entries(process.env).filter(([name]) => !NOT_INHERITED.test(name))
     const env = { ...Object.fromEntries(inherited), PYTHONPATH: pathOf('python/src'), PYTHONUTF8: '1', ...variables }
     this.child = spawn(program, args, { env })
     killAtExit(this.child)
