@@ -61,7 +61,7 @@ export class Breaker {
   /** The error behind a timeout, if that is not an outage. A refused or overloaded client backs off in silence. */
   get hiddenError(): LeaseholdError | null {
     const { refusal, isOverloaded } = this.#deps.connections
-    if (refusal !== null || !(isOverloaded || this.#deps.calls.hasBacklog)) return refusal
+    if (refusal !== null || !isOverloaded) return refusal
     return overloadedError('the member is overloaded', { executed: 'unknown' })
   }
 
@@ -70,11 +70,11 @@ export class Breaker {
   }
 
   /** Records the result of any take. */
-  answered({ id, queued, take: { items }, failsOpen }: TakeCall, admission: Admission): void {
+  answered({ take: { items }, failsOpen }: TakeCall, admission: Admission): void {
     const { quota, key } = items[0]!
     if (!admission.admitted || admission.how !== 'unavailable') {
       if (admission.admitted || admission.reason !== 'blocked' || key === PROBE_KEY) this.#close()
-      if (!queued) this.#deps.calls.decided(id)
+      if (admission.admitted || admission.reason === undefined) this.#deps.calls.decided()
     }
     if (key === null || items.length > 1 || failsOpen === undefined) return
     const quotas = this.#failingOpen
@@ -106,11 +106,15 @@ export class Breaker {
 
   /** Returns whether the breaker is open for a request with this timeout, and keeps the probes running. */
   tryBypass(timeoutMs: number): boolean {
-    const { clocks, wheel } = this.#deps
+    const { calls, clocks, wheel } = this.#deps
     if (this.hiddenError !== null) this.#close()
     wheel.checkStall()
     this.#usedMs = clocks.monotonicMs()
-    return this.#silence !== null && wheel.stalls.runningMs(this.#silence.sinceMs) >= timeoutMs
+    // A denial that comes after its take has timed out is a reply too.
+    return (
+      this.#silence !== null &&
+      Math.min(wheel.stalls.runningMs(this.#silence.sinceMs), calls.sinceDecisionMs) >= timeoutMs
+    )
   }
 
   #close(): void {

@@ -16,6 +16,8 @@ export const INTERNALS: unique symbol = Symbol.for('leasehold.quota.internals')
 export const BREAKER: unique symbol = Symbol.for('leasehold.client.breaker')
 /** The method that returns it, which is all that the client and the middleware of 0.6.0 know. */
 export const GET_BREAKER: unique symbol = Symbol.for('leasehold.quota.breaker')
+/** An option of `admit` that only the middleware sets. See `Call.patienceMs`. Clients up to 0.6.0 ignore it. */
+export const PATIENT: unique symbol = Symbol.for('leasehold.admit.patient')
 
 export interface QuotaInternals {
   /** The takes that wait for a key. */

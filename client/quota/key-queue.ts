@@ -27,6 +27,8 @@
 import { TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, LeaseholdError } from '../errors.js'
 import { STATE } from '../rpc/call.js'
+import { BACKLOG_WAIT_MS_MAX } from '../rpc/pending-calls.js'
+import { backlogError } from '../rpc/reply-errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
@@ -42,6 +44,8 @@ import type { Admission } from './types.js'
 
 /** A member counts as unavailable if a request has no reply for this long. Also the backoff after a failed request. */
 const UNAVAILABLE_MS = 500
+/** A take's timeout is its wait for tokens, so its patience is at most the middleware's default for a decision. */
+const PATIENCE_MS_MAX = 250
 
 export interface KeyQueueDeps extends TakeDeps {
   readonly wheel: TimerWheel
@@ -72,6 +76,9 @@ export interface KeyQueueOwner {
 
 interface KeyTake extends TakeRequest<Admission>, KeyCost {
   readonly sinceMs: number
+  /** As in a `Call`. */
+  readonly patienceMs: number
+  readonly deadlineMsMax: number
   /** Whether it has led a request. If it is rejected, the member has counted that. */
   wasAsked: boolean
   /** Moves it to the owner's `deferredQueue`. */
@@ -147,7 +154,7 @@ export class KeyQueue {
 
   /** Resolves with the admission, or with a rejection once the tokens cannot arrive in time. */
   add(cost: KeyCost, options: RequestOptions, sinceMs = this.#deps.clocks.monotonicMs()): Promise<Admission> {
-    const { signal, timeoutMs, criticality } = options
+    const { signal, timeoutMs, criticality, isPatient } = options
     return new Promise((resolve, reject) => {
       const { clocks, wheel } = this.#deps
       const leaving =
@@ -164,6 +171,8 @@ export class KeyQueue {
         ...cost,
         least,
         sinceMs,
+        patienceMs: isPatient ? Math.min(timeoutMs, PATIENCE_MS_MAX) : 0,
+        deadlineMsMax: clocks.monotonicMs() + timeoutMs + BACKLOG_WAIT_MS_MAX,
         wasAsked: false,
         criticality: criticality ?? null,
         done: leaving((admission: Admission) => {
@@ -425,7 +434,16 @@ export class KeyQueue {
     // Nor must a backlog of invalid takes, or an overload.
     else if (replies.sawInvalid && isAnswering) take.failed(exceededError(quota, UNAVAILABLE_MS))
     else if (sent?.call.rejection?.code === 'OVERLOADED') take.failed(this.#deps.calls.errorOf(sent.call))
-    else take.failed(replies.error ?? unreachableError(quota))
+    else this.#undecided(take, nowMs)
     this.#advanceSoon()
+  }
+
+  /** Fails a take that has timed out without a decision, unless it may only be behind a backlog. */
+  #undecided(take: Queued<KeyTake>, nowMs: number): void {
+    const { calls, wheel } = this.#deps
+    const leftMs = take.patienceMs - calls.sinceDecisionMs
+    if (leftMs <= 0) take.failed(this.#replies.error ?? unreachableError(this.#owner.quota))
+    else if (nowMs >= take.deadlineMsMax) take.failed(backlogError('no'))
+    else wheel.start(take.timeout, Math.min(leftMs, take.deadlineMsMax - nowMs))
   }
 }

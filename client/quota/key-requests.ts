@@ -25,7 +25,7 @@ export function sendTake(
   deps: TakeDeps,
   mode: TakeMode,
   items: readonly QuotaItem[],
-  { signal, timeoutMs, criticality }: RequestOptions,
+  { signal, timeoutMs, criticality, isPatient }: RequestOptions,
   newer?: NewerOptions,
 ): Promise<TakeResult> {
   const checkedItems = checked(() =>
@@ -55,6 +55,7 @@ export function sendTake(
     abandonedTakes.add(call)
   }
   call.criticality = criticality ?? null
+  if (isPatient) call.patienceMs = timeoutMs
   call.result.then(ended, () => ended())
   calls.submit(call, clocks.monotonicMs() + timeoutMs)
   return call.result

@@ -29,7 +29,7 @@ import type { UpdateOptions, WaitOptions } from '../types.js'
 import { type KnownOptions, type OptionWarnings, warnOnce } from '../util/unknown-options.js'
 import { billableUsageOf } from './allowance-requests.js'
 import { specForMember } from './allowance-support.js'
-import { INTERNALS } from './internals.js'
+import { INTERNALS, PATIENT } from './internals.js'
 import { adjustKey, keyInfoOf } from './key-adjustments.js'
 import { sendTake } from './key-requests.js'
 import { Quota } from './quota.js'
@@ -117,15 +117,15 @@ export class QuotaApi {
   }
 
   #admit(quota: string, key: string | null, cost: number, options: WaitingAdmitOptions): Promise<Admission> {
-    const callOptions = parseCallOptions(this.#deps, 'admit', options, WAITING_ADMIT_OPTIONS)
+    const { signal, timeoutMs, criticality } = parseCallOptions(this.#deps, 'admit', options, WAITING_ADMIT_OPTIONS)
+    const callOptions = { signal, timeoutMs, criticality, isPatient: PATIENT in Object(options) }
     const { plan, wait } = options
     if (wait === undefined) return sendTake(this.#deps, TAKE.all, [{ quota, key, cost, plan }], callOptions)
     if (key === null) throw invalidArgument(`wait needs a key; to wait for quota ${quota} without one, use take()`)
-    const timeoutMs = parseWaitMs(wait, 'wait')
     return this.quota(quota)[INTERNALS].keys.take(
       key,
       { tokens: cost, upTo: false, plan },
-      { ...callOptions, timeoutMs },
+      { ...callOptions, timeoutMs: parseWaitMs(wait, 'wait') },
     )
   }
 

@@ -56,7 +56,7 @@ export class Quota implements AsyncDisposable {
         deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),
       clocks: deps.clocks,
       admitBeforeWait: (key, cost, waitMs, { plan, ...options }) => {
-        const callOptions = parseCallOptions(deps, 'admit', options)
+        const callOptions = { ...parseCallOptions(deps, 'admit', options), isPatient: true }
         const run = () =>
           sendTake(deps, TAKE.all, [{ quota: name, key, cost, plan }], callOptions, followedWithin(waitMs))
         const take = { method: 'admit', quota: name, key, tokens: cost } as const
@@ -66,7 +66,7 @@ export class Quota implements AsyncDisposable {
       refusal: () => deps.connections.refusal,
       drawError: () => this.#local.drawError,
       check: async (key, cost, plan, timeoutMs) =>
-        sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs }, FOLLOWED),
+        sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs, isPatient: true }, FOLLOWED),
       tryBeforeTake: (tokens) => this.#state.reporter.takes.withoutDenials(() => this.tryTake(tokens)),
       adjust: async (key, tokens) =>
         adjustKey(deps, { quota: name, key, tokens, takenAtMs: LONG_AGO_MS }, { timeoutMs: deps.timeoutMs }),

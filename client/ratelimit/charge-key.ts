@@ -2,7 +2,7 @@
 import { NO_KEY } from '@leasehold/protocol'
 import { invalidArgument, LeaseholdError, NeverAdmittedError } from '../errors.js'
 import { type Breaker, isOutage } from '../quota/breaker.js'
-import type { QuotaInternals } from '../quota/internals.js'
+import { PATIENT, type QuotaInternals } from '../quota/internals.js'
 import { type KnownQuota, PROGRAMMING_ERRORS, responseTo } from '../quota/outage-policy.js'
 import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
@@ -21,6 +21,8 @@ import { admitInFlight, DEFAULT_WAIT_MS, type MarkedAdmission } from './in-fligh
 import { type KeyAndCost, warn } from './key-and-cost.js'
 import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
 import { errorVerdict, PASSES, toVerdict, toVerdictWithoutPlan, type Verdict } from './verdict.js'
+
+type MiddlewareOptions = WaitingAdmitOptions & { [PATIENT]?: true }
 
 export function chargeKey(
   limiter: Limiter,
@@ -55,10 +57,11 @@ export function chargeKey(
     counted?.clocks === undefined
       ? admit
       : (options: WaitingAdmitOptions) => admitInFlight(counted, { key, cost }, options, admit)
-  const admitOptions =
+  const admitOptions: MiddlewareOptions =
     wait === undefined
       ? { timeout: timeout ?? DEFAULT_WAIT }
       : { wait, signal: disconnected(), ...(timeout && { timeout }) }
+  if (breaker !== undefined) admitOptions[PATIENT] = true
   return admitKey(tracked, name, charge.plan ?? undefined, admitOptions).then(
     ({ admission, usedPlan }) => {
       if (admission.admitted && admission.how === 'unavailable') {
@@ -133,8 +136,9 @@ async function admitKey(
     return { admission: await admit(plan === undefined ? options : { ...options, plan }), usedPlan: plan }
   } catch (error) {
     // A full queue is not an outage. Otherwise a flood of requests could trigger `whenUnavailable: 'allow'`.
-    if (options.wait !== undefined && error instanceof LeaseholdError && error.code === 'LIMIT_REACHED')
-      return admitKey(admit, name, plan, { timeout: options.timeout ?? DEFAULT_WAIT })
+    const { wait, signal: _, ...withoutWait } = options
+    if (wait !== undefined && error instanceof LeaseholdError && error.code === 'LIMIT_REACHED')
+      return admitKey(admit, name, plan, { ...withoutWait, timeout: options.timeout ?? DEFAULT_WAIT })
     if (plan === undefined || !isProgrammingError(error)) throw error
     // The plan may come from the request, or may have just been removed. Fall back to the quota's own limit.
     const fallback = await admitKey(admit, name, undefined, options)

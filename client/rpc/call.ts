@@ -45,6 +45,13 @@ export abstract class Call extends Deadline {
   id = 0
   /** The time that was left until its deadline when it was submitted. */
   timeoutMs = 0
+  /**
+   * Nonzero for a take of the middleware. Its deadline moves to this long after the client's last decided take, because
+   * until then it may only be behind a backlog.
+   */
+  patienceMs = 0
+  /** How far the deadline may move. */
+  deadlineMsMax = 0
   /** Attempts sent so far. */
   attempt = 0
   state: State = STATE.idle

@@ -211,7 +211,7 @@ export class Outbox {
     const { connections, sent, unsendable } = this.#deps
     const writer = this.#writer
     const nowMs = mark.monotonicMs
-    const remainingMs = Math.ceil(call.deadlineMs - nowMs)
+    const remainingMs = Math.ceil(Math.max(call.deadlineMs, call.deadlineMsMax) - nowMs)
     const criticality = call.criticality!
     try {
       const fields = call.fields(connections.revision)

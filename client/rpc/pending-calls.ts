@@ -28,7 +28,7 @@ import { type Call, type CallTable, STATE } from './call.js'
 import { explainUnmet } from './older-member.js'
 import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
-import { executionStatus, noReplyError } from './reply-errors.js'
+import { backlogError, executionStatus, noReplyError } from './reply-errors.js'
 import type { RetryBudget } from './retry-budget.js'
 import { OUTAGE, type RetryController } from './retry-controller.js'
 
@@ -38,8 +38,8 @@ const PING_AGAIN_MS = 250
 const STALL_MS = 1_000
 /** The most unanswered calls per client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
-/** A call that is decided only after this many further calls have begun shows a backlog, for the next `forMs`. */
-const BACKLOG = { calls: 256, forMs: 1_000 } as const
+/** The most that `Call.patienceMs` adds to a timeout. */
+export const BACKLOG_WAIT_MS_MAX = 10_000
 
 /** Rejections that concern this member only, so another may succeed. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
@@ -68,7 +68,7 @@ export class PendingCalls implements CallTable {
   /** Calls that are ready to be retried but lack retry budget. */
   readonly #awaitingBudget = new Set<Call>()
   #lastId = 0
-  #backlogMs = Number.NEGATIVE_INFINITY
+  #decidedMs = Number.NEGATIVE_INFINITY
   #closed = false
   /** Called whenever the last unanswered call finishes. */
   onIdle: (() => void) | null = null
@@ -93,15 +93,16 @@ export class PendingCalls implements CallTable {
     return this.#byId.size
   }
 
-  /** Whether the member is deciding calls, but has fallen behind. A timeout is then no sign of an outage. */
-  get hasBacklog(): boolean {
-    const { connections, wheel } = this.#deps
-    return connections.connectedEndpoint !== null && wheel.stalls.runningMs(this.#backlogMs) < BACKLOG.forMs
+  /** How long this process has run since the cluster last decided one of its takes. */
+  get sinceDecisionMs(): number {
+    const { wheel } = this.#deps
+    wheel.checkStall()
+    return wheel.stalls.runningMs(this.#decidedMs)
   }
 
-  /** Records a decision that waited for nothing but earlier calls. */
-  decided(id: number): void {
-    if ((this.#lastId - id) >>> 0 >= BACKLOG.calls) this.#backlogMs = this.#deps.clocks.monotonicMs()
+  /** Records the decision of a take. */
+  decided(): void {
+    this.#decidedMs = this.#deps.clocks.monotonicMs()
   }
 
   /**
@@ -121,6 +122,7 @@ export class PendingCalls implements CallTable {
     call.id ||= this.#newId()
     call.table = this
     call.deadlineMs = deadlineMs
+    if (call.patienceMs > 0) call.deadlineMsMax = deadlineMs + BACKLOG_WAIT_MS_MAX
     call.timeoutMs = deadlineMs - this.#deps.clocks.monotonicMs()
     this.#byId.set(call.id, call)
     if (call.keepAlive) this.#keepAlive.enter()
@@ -271,7 +273,7 @@ export class PendingCalls implements CallTable {
       const call = this.#byId.get(id)
       if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
       // A late admission is not counted, because it may come from a member that fails open.
-      else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.decided(id)
+      else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.decided()
     }
     this.#outbox.schedule()
   }
@@ -286,7 +288,7 @@ export class PendingCalls implements CallTable {
 
   /** Handles a call's timer: its deadline, the end of a backoff, or an overdue reply. */
   due(call: Call, nowMs: number): void {
-    if (nowMs >= call.deadlineMs) {
+    if (nowMs >= call.deadlineMs && !this.#extend(call, nowMs)) {
       this.#expire(call, nowMs)
       return
     }
@@ -311,6 +313,19 @@ export class PendingCalls implements CallTable {
     this.#deps.wheel.set(call, call.deadlineMs)
   }
 
+  /** Applies `Call.patienceMs` at the deadline. Returns false if the call has no more time. */
+  #extend(call: Call, nowMs: number): boolean {
+    if (!this.#isBehindBacklog(call) || nowMs >= call.deadlineMsMax) return false
+    call.deadlineMs = Math.min(call.deadlineMsMax, nowMs + Math.max(1, call.patienceMs - this.sinceDecisionMs))
+    // The queue drops calls that are near their deadline.
+    if (call.state === STATE.ready && !call.queue!.has(call)) this.#outbox.add(call)
+    return true
+  }
+
+  #isBehindBacklog({ patienceMs, rejection }: Call): boolean {
+    return patienceMs > 0 && rejection?.code !== 'OVERLOADED' && this.sinceDecisionMs < patienceMs
+  }
+
   #expire(call: Call, nowMs: number): void {
     const congested = call.queue?.congested === true && this.#deps.connections.open
     if (congested) this.#outbox.expired(call, nowMs)
@@ -318,7 +333,7 @@ export class PendingCalls implements CallTable {
       const detail =
         'timed out in the send queue: the member is overloaded; send fewer requests at once, or raise the timeout'
       this.#fail(call, overloadedError(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
-    } else this.#fail(call, this.errorOf(call))
+    } else this.#fail(call, this.#isBehindBacklog(call) ? backlogError(call.executed) : this.errorOf(call))
     this.#outbox.schedule()
   }
 

@@ -31,6 +31,10 @@ export function noReplyError(
   return new LeaseholdError('UNREACHABLE', `No member could be reached in time: ${reason}`, { executed })
 }
 
+/** The error for a take that timed out while the cluster was deciding others, and so was not down. */
+export const backlogError = (executed: Executed): LeaseholdError =>
+  overloadedError('the take timed out behind a backlog; send fewer requests at once', { executed })
+
 /** Errors that are the result of executing the request, and are never retried. */
 const DEFINITIVE: ReadonlySet<ErrorCode> = new Set([
   'LEASE_HELD',

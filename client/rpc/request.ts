@@ -36,6 +36,8 @@ export interface RequestDeps {
 export interface RequestOptions {
   readonly signal?: AbortSignal | undefined
   readonly timeoutMs: number
+  /** For takes. See `Call.patienceMs`. */
+  readonly isPatient?: boolean
   /** Defaults to the client's. */
   readonly criticality?: Criticality | undefined
 }

@@ -81,9 +81,13 @@ export class SendQueue<Item extends QueueItem<Item>> {
     this.#size++
   }
 
+  has(call: Item): boolean {
+    return call.ahead !== null || this.#first === call
+  }
+
   /** Does nothing if the call is not in the queue. */
   remove(call: Item): void {
-    if (call.ahead === null && this.#first !== call) return
+    if (!this.has(call)) return
     if (this.#cursor === call) this.#cursor = call.ahead
     this.#join(call.ahead, call.behind)
     call.ahead = null

@@ -276,12 +276,15 @@ t.test('a flood that the member falls behind on is no outage, even if every repl
   for (const [[code, ...fields], firstMs, options] of [
     [admitted({ whenUnavailable: 'allow' }), 10, {}],
     [admitted({ whenUnavailable: 'allow' }), 10, { wait: 300 }],
+    [admitted({ whenUnavailable: 'allow' }), 10, { wait: 300, timeout: 50 }],
+    [admitted({ whenUnavailable: 'allow' }), 10, { count: [200] }],
     [[ERRORS.QUOTA_EXCEEDED.wire, ...denial], 300, {}],
   ] as const) {
     const { world, client, get } = await scripted()
-    let delayMs: number = firstMs
+    let dueMs = 0
     world.answer = ({ connection, id, attempt }) => {
-      world.time.after(delayMs++, () => connection.reply([id, attempt, code, fields]))
+      dueMs = Math.max(dueMs + 1, world.time.nowMs + firstMs)
+      world.time.after(dueMs - world.time.nowMs, () => connection.reply([id, attempt, code, fields]))
       return null
     }
     const flood = () =>
@@ -292,18 +295,36 @@ t.test('a flood that the member falls behind on is no outage, even if every repl
       await world.time.advance(firstMs + 10)
     }
     const undecided = (await world.time.until(flood())).filter(({ decided }) => !decided)
-    t.same([...new Set(undecided.map(({ status }) => status))], [503])
+    t.equal(undecided.length, 0, `every request waits for its decision with ${JSON.stringify(options)}`)
     world.freeze()
     await world.time.advance(1_000)
     t.equal((await get({ key: () => 'later' })).status, 200, 'an outage after the flood fails open')
   }
 })
 
+t.test('behind a backlog, a request waits for at most 10 s more, and a direct take no longer', async (t) => {
+  const { world, client, get } = await scripted()
+  world.answer = ({ fields }) =>
+    JSON.stringify(fields).includes('stuck') ? null : admitted({ whenUnavailable: 'allow' })
+  const stuck = [{}, { wait: 250 }].map((options) => send(world.time, client, { key: () => 'stuck', ...options }))
+  const direct = client.admit('api', 'stuck', 1, { timeout: 250 }).catch(({ code }) => code)
+  for (let n = 0; n < 110; n++) {
+    await get()
+    await world.time.advance(100)
+  }
+  for (const { status, tookMs } of await Promise.all(stuck))
+    t.same([status, Math.round(tookMs / 50) * 50], [503, 10_250])
+  t.equal(await direct, 'UNREACHABLE')
+})
+
 t.test('a wait that is shorter than a round trip is no outage', async (t) => {
   for (const wait of [0, 20]) {
     const { world, get } = await scripted()
     world.network.latencyMs = () => 30
-    for (const n of [1, 2, 3]) t.equal((await get({ key: () => n, wait })).status, 503)
+    for (const n of [1, 2, 3]) {
+      const { status, decided } = await get({ key: () => n, wait })
+      t.ok(status === 503 || decided, 'it does not pass unchecked')
+    }
     world.kill()
     await get({ wait })
     await world.time.advance(300)
