@@ -57,6 +57,7 @@ class TakeTest(Case):
         self.enter(mock.patch.multiple("time", monotonic=lambda: self.now, sleep=self.sleep))
         self.enter(mock.patch("leasehold._transport.first_attempt._prepare", lambda *_: None))  # It needs a socket.
         self.enter(mock.patch("leasehold._transport.http.Connection.open", self.open))
+        self.enter(mock.patch("leasehold._transport.backoff.jitter.uniform", max))
         self.enter(mock.patch("leasehold.middleware._limiter.log"))
 
     def start(self, **members):

@@ -142,8 +142,8 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent or call.patience > 0))
         # A short stall times out all calls in flight, which no budget covers. The semaphore and timeout cap that rate.
         free = delay == 0 or call.persistent or sending.timed_out
-        if call.patience and not free and error.code in OUTAGE:
-            if not await _wait_for_retry(sending, hint, delay):
+        if call.patience and delay > 0 and sending.wait is None and error.code in OUTAGE:
+            if not await _wait_for_retry(sending, hint, delay, free):
                 raise error
             continue
         if not free:
@@ -157,7 +157,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
             await sending.runtime.sleep(delay)
 
 
-async def _wait_for_retry(sending: Sending, hint: float, delay: float) -> bool:
+async def _wait_for_retry(sending: Sending, hint: float, delay: float, free: bool) -> bool:
     """Waits for the backoff, and then for budget or the end of the outage. Returns False if there is no time left."""
     state, runtime, failed_at = sending.state, sending.runtime, time.monotonic()
     now = runtime.now()
@@ -165,7 +165,7 @@ async def _wait_for_retry(sending: Sending, hint: float, delay: float) -> bool:
         return False
     retry_at = now + min(delay, max(hint, left / 2, _BUDGET_POLL))  # The outage may end at any moment.
     while (left := sending.extend_deadline() - now) > 0:
-        if now >= retry_at and (state.breaker.replied_at > failed_at or state.budget.try_pay()):
+        if now >= retry_at and (free or state.breaker.replied_at > failed_at or state.budget.try_pay()):
             return True
         await runtime.sleep(min(left, retry_at - now if now < retry_at else _BUDGET_POLL))
         sending.client.check_open()
