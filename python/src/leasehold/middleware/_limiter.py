@@ -49,6 +49,7 @@ _CAUSES = {
     "CLOSED": "this service's client is closed",
 }
 _TIMEOUT_WARNING_INTERVAL = 60.0
+_READ_TIMEOUT_MAX = 2.0  # The read delays a request that is already decided.
 _WARNINGS_MAX = 100
 _KEYLESS_TO_WARN = 100
 _FAILED = object()
@@ -184,7 +185,8 @@ class Limiter:
             self._has_logged_outage = False
             log.warning("rate limit %s: the cluster decides requests again", self._name)
         try:
-            await self._read_setting()
+            if not admission._failed_open:  # A member without a quorum cannot read it either.
+                await self._read_setting()
         except BaseException:
             refund(self._quota._transport, [(self._name, sent)], admission)
             if attempt is not None:
@@ -300,7 +302,8 @@ class Limiter:
             return _rejected("QUOTA_EXCEEDED", detail, {}, cost=facts.get("cost"), limit=facts["costMax"])
         if (choice := self._choice_for(error.code)) == "error":
             raise error
-        self._warn(f"a request was not decided: {error if error.code in FORBIDDEN else error.code}")
+        outcome = "; such requests pass unchecked" if choice == "allow" else ""
+        self._warn(f"a request was not decided: {error if error.code in FORBIDDEN else error.code}{outcome}")
         return self._undecided(choice == "allow", error.code)
 
     def _log_outage(self, cause: str) -> None:
@@ -333,7 +336,7 @@ class Limiter:
             return
         transport, name = self._quota._transport, self._quota._name
         if transport.quota_policies.start_read(name, time.monotonic()):
-            await read_policy(self._quota, self._timeout)
+            await read_policy(self._quota, min(self._timeout, _READ_TIMEOUT_MAX))
         if self.wait == math.inf and self._fails_open:
             self._warn("the quota fails open, but wait=inf outlasts every outage; pass a finite wait", "wait")
         if transport.quota_policies.is_unknowable(name):
