@@ -20,6 +20,8 @@ from .sending import FirstAttempt, Sending, Wait
 from .state import ClientState, ProcessState
 
 _REDIALS_MAX = 2  # The immediate retries after a member or a proxy has stopped. One endpoint may lead to several.
+# A member holds a take for 1.5 s while it has no leader. If the next member got it sooner, each would charge the rate.
+_RESENT_TAKE_TIMEOUT = 2.0
 _BUDGET_POLL = 0.05
 _WARNING_INTERVAL = 60.0
 _FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
@@ -83,6 +85,8 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
             # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.
             write_timeout = min(write_timeout, (call.expires - attempted_at) / 3)
         attempt_timeout = max(attempt_timeout, write_timeout)
+        if call.is_take and any_timed_out and not call.logged:
+            attempt_timeout = max(attempt_timeout, _RESENT_TAKE_TIMEOUT)
         try:
             reply = await send_attempt(sending, endpoint, attempt, attempt_timeout)
             if reply.status == 401 and attempt == 1:
