@@ -22,7 +22,9 @@ import { type KeyAndCost, warn } from './key-and-cost.js'
 import { type AnyOptions, DEFAULT_WAIT, timeoutMsOf } from './options.js'
 import { errorVerdict, PASSES, toVerdict, toVerdictWithoutPlan, type Verdict } from './verdict.js'
 
-type MiddlewareOptions = WaitingAdmitOptions & { [PATIENT]?: true }
+/** The mark is not enumerable, so that a spy on `admit()` sees only the documented options. */
+const markPatient = (options: WaitingAdmitOptions): WaitingAdmitOptions =>
+  Object.defineProperty(options, PATIENT, { value: true })
 
 export function chargeKey(
   limiter: Limiter,
@@ -51,17 +53,16 @@ export function chargeKey(
   if (counted === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
   const admit = (options: WaitingAdmitOptions) =>
     options.wait === undefined || options.timeout === undefined
-      ? limiter.admit(name, key, cost, options)
+      ? limiter.admit(name, key, cost, markPatient(options))
       : admitOrWait(limiter, name, key, cost, options)
   const tracked =
     counted?.clocks === undefined
       ? admit
       : (options: WaitingAdmitOptions) => admitInFlight(counted, { key, cost }, options, admit)
-  const admitOptions: MiddlewareOptions =
+  const admitOptions =
     wait === undefined
       ? { timeout: timeout ?? DEFAULT_WAIT }
       : { wait, signal: disconnected(), ...(timeout && { timeout }) }
-  if (breaker !== undefined) admitOptions[PATIENT] = true
   return admitKey(tracked, name, charge.plan ?? undefined, admitOptions).then(
     ({ admission, usedPlan }) => {
       if (admission.admitted && admission.how === 'unavailable') {
@@ -113,7 +114,7 @@ async function admitOrWait(
 ): Promise<Admission> {
   const waitMs = parseWaitMs(wait, 'wait')
   const first = await (quotaOf(limiter, name)?.admitBeforeWait?.(key, cost, waitMs, options) ??
-    limiter.admit(name, key, cost, options))
+    limiter.admit(name, key, cost, markPatient(options)))
   if (first.admitted || first.retryAfterMs >= waitMs) return first
   const neededMs = first.retryAfterMs + parseWaitMs(options.timeout, 'timeout')
   return limiter
@@ -136,9 +137,8 @@ async function admitKey(
     return { admission: await admit(plan === undefined ? options : { ...options, plan }), usedPlan: plan }
   } catch (error) {
     // A full queue is not an outage. Otherwise a flood of requests could trigger `whenUnavailable: 'allow'`.
-    const { wait, signal: _, ...withoutWait } = options
-    if (wait !== undefined && error instanceof LeaseholdError && error.code === 'LIMIT_REACHED')
-      return admitKey(admit, name, plan, { ...withoutWait, timeout: options.timeout ?? DEFAULT_WAIT })
+    if (options.wait !== undefined && error instanceof LeaseholdError && error.code === 'LIMIT_REACHED')
+      return admitKey(admit, name, plan, { timeout: options.timeout ?? DEFAULT_WAIT })
     if (plan === undefined || !isProgrammingError(error)) throw error
     // The plan may come from the request, or may have just been removed. Fall back to the quota's own limit.
     const fallback = await admitKey(admit, name, undefined, options)

@@ -118,12 +118,14 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
 
 /**
  * Gives a rejection the headers that earlier Hono middleware set. Hono copies those of `context.res`, once that has
- * been read, over the headers of a returned response, so the rejection's own are set there too.
+ * been read, over the headers of a returned response, so one that both have is replaced there. An earlier Cache-Control
+ * was meant for the route's own response.
  */
 function withHeadersOf(context: HonoContextLike, rejection: Response): Response {
   const earlier = context.res?.headers
-  for (const [header, value] of mergeHeaders(Object.fromEntries(rejection.headers), (name) => earlier?.get(name)))
-    context.header(header, value)
+  const own = { ...Object.fromEntries(rejection.headers), 'cache-control': 'no-store' }
+  for (const [header, value] of mergeHeaders(own, (name) => earlier?.get(name)))
+    if (earlier?.get(header) && header !== 'content-type') context.header(header, value)
   return rejection
 }
 

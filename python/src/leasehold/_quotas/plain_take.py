@@ -35,7 +35,7 @@ async def try_plain_take(
     if first.response is not None and first.response[0] == 200:
         _, headers, body = first.response
         assert isinstance(body, dict)
-        is_known = transport.quota_policies.fails_open(name) is (body.get("whenUnavailable") == "allow")
+        is_known = transport.quota_policies.is_current(name, body.get("whenUnavailable") == "allow")
         if is_known and body.get("how") != "unavailable" and "takenAtMs" not in body:
             check_in(transport, first)
             first.state.breaker.replied(time.monotonic(), is_decision=True)

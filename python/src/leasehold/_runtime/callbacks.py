@@ -38,10 +38,10 @@ def _without_annotations(function: object) -> Callable[..., Any] | None:
     From Python 3.14, `inspect.signature` evaluates annotations, whose names may exist only for a type checker.
     It tries that with every `annotation_format`.
     """
-    if inspect.ismethod(function):
+    if type(function) is MethodType:  # `isinstance` would also accept a mock with such a spec.
         unbound = _without_annotations(function.__func__)
         return unbound and MethodType(unbound, function.__self__)
-    if not inspect.isfunction(function):
+    if type(function) is not FunctionType:
         return None
     bare = FunctionType(function.__code__, {}, None, function.__defaults__, function.__closure__)
     bare.__kwdefaults__ = function.__kwdefaults__

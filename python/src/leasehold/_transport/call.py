@@ -67,6 +67,8 @@ class Call:
     patience: float = 0.0
     """For a middleware's take, the limit's timeout. The call then waits for retry budget instead of failing, and lasts
     until this long after the client's last decided take, because until then it may only be behind a backlog."""
+    fails_fast: bool = False
+    """After an attempt whose response is lost, it is sent again only if that needs no backoff."""
     persistent: bool = False
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     final: tuple[str, ...] = ()

@@ -21,6 +21,12 @@ _OUTAGE_MAX = 600.0  # Leases do not expire while the cluster is down, so a clea
 _PAUSE = 0.25
 
 
+def _pause(seconds: float) -> None:
+    """Like a daemon thread, it delays no exit: `gevent.wait()` does not wait for it."""
+    sleep: Callable[..., None] = time.sleep
+    sleep(seconds, **({"ref": False} if sleep.__module__ == "gevent.hub" else {}))
+
+
 class Cleanups:
     """Belongs to one client in one process."""
 
@@ -57,7 +63,7 @@ class Cleanups:
                     return
                 call = self._calls[0]
             if not repeat(call):
-                time.sleep(jitter.uniform(0.5, 1) * _PAUSE)
+                _pause(jitter.uniform(0.5, 1) * _PAUSE)
                 continue
             with lock(), contextlib.suppress(ValueError):
                 self._calls.remove(call)

@@ -24,6 +24,8 @@ _FAILS_OPEN: dict[Policy, bool | None] = {"unknown": None, "deny": False, "allow
 @dataclass
 class _Entry:
     policy: Policy = "unknown"
+    take_fails_open: bool | None = None
+    """What the last take showed. Its key may be mapped to a quota with another setting."""
     is_readable: bool | None = None
     """None until a read has been answered."""
     read_at: float = -math.inf
@@ -42,8 +44,13 @@ class QuotaPolicies:
         return self._entries.get(name, _UNKNOWN).policy
 
     def fails_open(self, name: str) -> bool | None:
-        """In an outage. None if that is unknown."""
-        return _FAILS_OPEN[self._entries.get(name, _UNKNOWN).policy]
+        """Whether the last take would have failed open in an outage. None if that is unknown."""
+        return self._entries.get(name, _UNKNOWN).take_fails_open
+
+    def is_current(self, name: str, fails_open: bool) -> bool:
+        """Whether a take that shows this setting is no news."""
+        entry = self._entries.get(name, _UNKNOWN)
+        return entry.take_fails_open is fails_open and _FAILS_OPEN[entry.policy] is fails_open
 
     def is_unknowable(self, name: str) -> bool:
         """Whether the client may not read the quota, and its takes show nothing."""
@@ -52,10 +59,11 @@ class QuotaPolicies:
 
     def saw_take(self, name: str, fails_open: bool, may_be_mapped: bool) -> None:
         """A key that is mapped to another quota shows that one's setting, so it does not overrule a read."""
-        if self.fails_open(name) is fails_open and len(self._entries) < _QUOTAS_MAX:
+        if self.is_current(name, fails_open) and len(self._entries) < _QUOTAS_MAX:
             return  # The order matters only once there is something to evict.
         with lock():
             entry = self._use(name)
+            entry.take_fails_open = fails_open
             if _FAILS_OPEN[entry.policy] is not fails_open:
                 if entry.is_readable:
                     entry.read_interval = _READ_INTERVAL_MIN

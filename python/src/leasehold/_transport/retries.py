@@ -104,7 +104,9 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 state.budget.earn()
                 if call.observer is not None:
                     call.observer.answered()
-                return reply
+                # An earlier attempt may have taken the very tokens that this one lacks.
+                late = await late_reply(sending) if reply.code == "QUOTA_EXCEEDED" else None
+                return late if late is not None and late.code is None else reply
             error = reply.error()
             last_response = f"{endpoint.url} last responded with {error}"
         except LeaseholdError as failure:
@@ -144,6 +146,8 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 # The hint of a member that is stopping does not apply to the next one.
                 hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
                 delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent or call.patience > 0))
+        if delay > 0 and call.fails_fast and (sending.was_cut or error.executed == "unknown") and not sending.timed_out:
+            raise error
         # A short stall times out all calls in flight, which no budget covers. The semaphore and timeout cap that rate.
         free = delay == 0 or call.persistent or sending.timed_out
         if call.patience and delay > 0 and sending.wait is None and error.code in OUTAGE:

@@ -44,10 +44,9 @@ _REJECTION_STATUSES = 400, 429, 503
 
 def enable_rate_limits(app: fastapi.FastAPI) -> None:
     """Call it once for each application whose routes depend on a `rate_limit`."""
-    if _RejectedError in app.exception_handlers:
-        return
-    app.add_middleware(_Middleware)
-    app.add_exception_handler(_RejectedError, _respond)
+    if _RejectedError not in app.exception_handlers:
+        app.add_middleware(_Middleware)
+        app.add_exception_handler(_RejectedError, _respond)
     build = app.build_middleware_stack
 
     # A handler for a status takes precedence over one for a class, and the application may add it after this call.
@@ -91,6 +90,8 @@ def rate_limit(quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> Callab
         if isinstance(verdict := await limiter.decide(request), Rejected):
             status, headers, body = await limiter.response(verdict, request)
             earlier = [] if response is None else decode_headers(response.raw_headers)
+            if any(name == "cache-control" for name, _ in earlier):  # That was meant for the route's own response.
+                headers.append(("cache-control", "no-store"))
             raise _RejectedError(verdict, _response(status, merge_headers(earlier, headers), body))
         scope[_PASSED].append((limiter, verdict, request))
 
