@@ -26,7 +26,7 @@ import {
   type RecordStart,
 } from '@leasehold/protocol/core'
 import { abortedError, checked, invalidArgument, LeaseHeldError, LeaseholdError } from '../errors.js'
-import { Call } from '../rpc/call.js'
+import { Call, type Rejection } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { encodeAttempt } from '../rpc/older-member.js'
 import { grantError, PendingToken, type RequestOptions } from '../rpc/request.js'
@@ -42,6 +42,7 @@ import { Lease, type LeaseDeps } from './lease.js'
 import { OutcomeLog } from './outcome-log.js'
 import { claim } from './renewals.js'
 import { untilGranted } from './unlimited-wait.js'
+import { warnOfStalledWait } from './wait-warning.js'
 import type { WorkOptions } from './with-lease.js'
 
 export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
@@ -154,6 +155,7 @@ class AcquireCall extends Call {
   readonly #resolve: (reply: Reply) => void
   readonly #reject: (error: LeaseholdError) => void
   readonly #token: PendingToken
+  #outageSinceMs: number | null = null
 
   constructor(
     deps: AcquireDeps,
@@ -177,6 +179,13 @@ class AcquireCall extends Call {
 
   override enqueued(): void {
     if (this.#waitForever) this.#deps.session.allowPassing(this.seq)
+    this.#outageSinceMs = null
+  }
+
+  override rejected({ code, detail }: Rejection): void {
+    if (this.args.waitMs === 0 || (code !== 'NO_QUORUM' && code !== 'UNREACHABLE')) return
+    this.#outageSinceMs ??= this.#deps.clocks.monotonicMs()
+    warnOfStalledWait(this.#deps, this.args.name, this.#outageSinceMs, detail)
   }
 
   override isUnlimited(): boolean {

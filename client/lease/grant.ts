@@ -261,7 +261,8 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   /** Like `release`, for a caller that ignores a failure. It warns instead, but not for a job that goes on waiting. */
   releaseAfterWork(options: RequestOptions): Promise<LossReason | null | 'noReply'> {
     return this.release(options).catch((error: LeaseholdError) => {
-      if (!this.outcomes?.isJobDone) this.warnOfFailedRelease(error)
+      const goesOnWaiting = this.outcomes?.isJobDone && this.state.request === 'release'
+      if (!goesOnWaiting) this.warnOfFailedRelease(error)
       return 'noReply'
     })
   }

@@ -40,6 +40,9 @@ export class LossReport {
     if (this.isExpiryAfterClose) {
       message = `lease ${name} expired after close(), so another holder may overlap with its work. Stop the work on its signal, or call close() with a longer drain`
       this.warning = message
+    } else if (!ranOut && renewals.renewer !== null) {
+      // Work that relies on `renewFor` may never check its lease.
+      this.warning = `${message}. Its work is still running, so another holder may overlap`
     } else {
       const advice = hint ?? (reason === 'expired' ? UNRENEWED : null)
       const overlap = `lease ${name} expired while its work was still running, so another holder may overlap`

@@ -102,6 +102,8 @@ export abstract class Call extends Deadline {
   abstract failed(error: LeaseholdError): void
   /** Called whenever the cluster replies that it has queued the request. */
   enqueued(): void {}
+  /** Called whenever a member sends a retryable rejection. */
+  rejected(_rejection: Rejection): void {}
   /** Whether a retryable rejection fails the call instead of being retried. */
   endsOn?(code: ErrorCode): boolean
   /** Whether `close()` needs this call, so that it may complete like a release. */

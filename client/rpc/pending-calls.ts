@@ -407,6 +407,7 @@ export class PendingCalls implements CallTable {
     const retryAfterMs = typeof failure.retryAfterMs === 'number' && failure.retryAfterMs > 0 ? failure.retryAfterMs : 0
     const nowMs = this.#deps.clocks.monotonicMs()
     call.rejection = { ...failure, code, detail, retryAfterMs }
+    call.rejected(call.rejection)
     this.#deps.stats.rejected(code)
     if (executionStatus(code) === 'no') call.unresolved--
     if (code === 'OVERLOADED') this.#deps.connections.overloaded()

@@ -60,10 +60,12 @@ def standby_error(why: str, kind: type[LeaseHeldError] = LeaseHeldError) -> Leas
 
 async def _release(grant: Grant) -> bool:
     """Returns False if the cluster is unavailable. The grant then expires instead."""
-    with contextlib.suppress(LeaseholdError):
+    try:
         await grant.release(CLEANUP_TIMEOUT)
-        return True
-    return False
+    except LeaseholdError as error:
+        grant.warn_of_failed_release(error)
+        return False
+    return True
 
 
 class Group:

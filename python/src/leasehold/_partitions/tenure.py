@@ -206,6 +206,9 @@ class Tenure:
             stop_listening()
         if not self._worker.forked:
             await self._worker.group.release(self.grant)  # After a local expiry too: the cluster may still have it.
+            # The reply may be the first news of a revocation.
+            if not self._has_reported_loss and (loss := self.grant.loss()).reason == "revoked":
+                self._worker.report(loss, self.partition)
 
     def _on_loss(self, loss: LeaseLostError) -> None:
         with lock():
