@@ -10,6 +10,11 @@ import type { Case } from './case.js'
 const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url))
 /** Compiling the client would take longer than most cases, so its bytecode is cached, outside the sources. */
 const PYTHON_FLAGS = ['-u', '-X', `pycache_prefix=${pathOf('test/dist/pycache')}`]
+const VARIABLES = {
+  PYTHONPATH: pathOf('python/src'),
+  PYTHONUTF8: '1',
+  NODE_COMPILE_CACHE: pathOf('test/dist/nodecache'),
+}
 const NOT_INHERITED = /^(LEASEHOLD_.*|_|PYTHONDONTWRITEBYTECODE)$/
 
 export class DriverProcess<Message> {
@@ -29,9 +34,9 @@ export class DriverProcess<Message> {
       : new DriverProcess(test, process.execPath, [pathOf(`test/dist/system/conformance/${script}`), argument])
   }
 
-  constructor(test: Case, program: string, args: readonly string[], variables: NodeJS.ProcessEnv = {}) {
+  constructor(test: Case, program: string, args: readonly string[]) {
     const inherited = Object.entries(process.env).filter(([name]) => !NOT_INHERITED.test(name))
-    const env = { ...Object.fromEntries(inherited), PYTHONPATH: pathOf('python/src'), PYTHONUTF8: '1', ...variables }
+    const env = { ...Object.fromEntries(inherited), ...VARIABLES }
     this.child = spawn(program, args, { env })
     killAtExit(this.child)
     // A message may follow the program's exit.

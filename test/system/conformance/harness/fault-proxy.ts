@@ -2,8 +2,13 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 
-/** Outgoing connections use 127.0.0.1, so none of them takes a port of this address while its listener is closed. */
-export const PROXY_HOST = '127.0.0.2'
+let proxies = 0
+
+/** Each proxy has a loopback address of its own, so that nothing else takes its port while its listener is closed. */
+export function nextProxyHost(): string {
+  const number = proxies++
+  return `127.${1 + (process.pid % 250)}.${Math.floor(number / 250) % 250}.${1 + (number % 250)}`
+}
 
 export type Direction = 'requests' | 'replies'
 
@@ -13,6 +18,7 @@ interface Listener {
 }
 
 export class FaultProxy {
+  readonly #host = nextProxyHost()
   readonly #listeners = new Map<string, Listener>()
   readonly #sockets = new Set<Socket>()
   #holds: (member: string, direction: Direction) => boolean = () => false
@@ -31,19 +37,24 @@ export class FaultProxy {
         proxy.#forward(member, 'requests', client, upstream)
         proxy.#forward(member, 'replies', upstream, client)
       })
-      await once(server.listen(0, PROXY_HOST), 'listening')
+      await once(server.listen(0, proxy.#host), 'listening')
       proxy.#listeners.set(member, { server, port: (server.address() as AddressInfo).port })
     }
     return proxy
   }
 
   get urls(): string[] {
-    return [...this.#listeners.values()].map(({ port }) => `http://${PROXY_HOST}:${port}`)
+    return [...this.#listeners.values()].map(({ port }) => `http://${this.#host}:${port}`)
   }
 
   /** Whether `hold` has kept anything back. */
   get isHolding(): boolean {
     return this.#held.length > 0
+  }
+
+  /** Whether no member's port accepts connections. */
+  get isRefusing(): boolean {
+    return [...this.#listeners.values()].every(({ server }) => !server.listening)
   }
 
   /** Keeps back what is sent in one direction, at one member or at all of them, until `release`. */
@@ -72,7 +83,7 @@ export class FaultProxy {
 
   async accept(member: string): Promise<void> {
     const { server, port } = this.#listeners.get(member)!
-    if (!server.listening) await once(server.listen(port, PROXY_HOST), 'listening')
+    if (!server.listening) await once(server.listen(port, this.#host), 'listening')
   }
 
   close(): void {

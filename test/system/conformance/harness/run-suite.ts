@@ -9,7 +9,7 @@ import { ProcessCluster } from '../../../support/process-cluster.js'
 import { HANG_MS } from '../../../support/until.js'
 import { Barrier } from './barrier.js'
 import { STEPS, startMember, type Testbed } from './cluster-events.js'
-import { FaultProxy, PROXY_HOST } from './fault-proxy.js'
+import { FaultProxy, nextProxyHost } from './fault-proxy.js'
 import {
   CLUSTER_EVENTS,
   type ClusterEvent,
@@ -35,7 +35,7 @@ const clusterEventOf = ({ scenario }: Planned<unknown>): ClusterEvent | undefine
 /** Runs the gate's or the soak's scenarios. The variable ONLY selects cases by a regular expression for their titles. */
 export async function runSuite<Driver>(t: Test, suite: Suite<Driver>, part: 'gate' | 'soak'): Promise<void> {
   const only = new RegExp(process.env.ONLY ?? '')
-  const noAddress = await loopbackMissing(PROXY_HOST)
+  const noAddress = await loopbackMissing(nextProxyHost())
   const selected = suite.scenarios
     .filter(({ soak }) => (soak ? 'soak' : 'gate') === part)
     .flatMap((scenario) => scenario.entryPoints.map((entryPoint) => ({ scenario, entryPoint })))
@@ -46,15 +46,26 @@ export async function runSuite<Driver>(t: Test, suite: Suite<Driver>, part: 'gat
     if (skip) await t.test(entryPoint, { skip }, () => {})
     else runnable.push(...selected.filter((planned) => planned.entryPoint === entryPoint))
   }
-  const size = part === 'soak' ? 1 : (suite.casesAtOnce ?? CASES_AT_ONCE)
+  const tests: Promise<unknown>[] = []
   for (const event of [undefined, ...CLUSTER_EVENTS]) {
     const cases = runnable.filter((planned) => clusterEventOf(planned) === event)
-    for (let at = 0; at < cases.length; at += size) {
-      const batch = cases.slice(at, at + size)
-      const title = batch.length === 1 ? titleOf(batch[0]!) : `${event ?? 'a healthy cluster'}, from case ${at + 1}`
-      await t.test(title, (t) => runBatch(t, suite, batch, event))
+    for (const [at, batch] of batchesOf(suite, cases, part).entries()) {
+      const gateTitle = `${event ?? 'a healthy cluster'}, batch ${at + 1}`
+      const title = batch.length === 1 ? titleOf(batch[0]!) : part === 'soak' ? batch[0]!.scenario.name : gateTitle
+      tests.push(t.test(title, (t) => runBatch(t, suite, batch, event)))
     }
   }
+  // Batches overlap only if the caller has raised `t.jobs`.
+  await Promise.all(tests)
+}
+
+function batchesOf<Driver>(suite: Suite<Driver>, cases: Planned<Driver>[], part: 'gate' | 'soak'): Planned<Driver>[][] {
+  if (part === 'soak' && suite.soaksEntryPointsTogether)
+    return [...new Set(cases.map(({ scenario }) => scenario))].map((one) =>
+      cases.filter(({ scenario }) => scenario === one),
+    )
+  const size = part === 'soak' ? 1 : (suite.casesAtOnce ?? CASES_AT_ONCE)
+  return Array.from({ length: Math.ceil(cases.length / size) }, (_, at) => cases.slice(at * size, (at + 1) * size))
 }
 
 async function startTestbed<Driver>(t: Test, suite: Suite<Driver>, members: readonly string[]): Promise<Testbed> {
@@ -120,7 +131,8 @@ async function runBatch<Driver>(
   await recovered.passed.finally(() => operator.close())
   for (const [index, planned] of batch.entries()) {
     const outcome = outcomes[index]!
-    if (outcome.status === 'rejected') t.error(outcome.reason, titleOf(planned))
+    if (outcome.status === 'rejected')
+      t.fail(titleOf(planned), { error: String(outcome.reason?.stack ?? outcome.reason) })
     else t.match(outcome.value, expectedOf(suite, planned.scenario, planned.entryPoint), titleOf(planned))
   }
 }

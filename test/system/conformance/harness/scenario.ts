@@ -51,7 +51,7 @@ export interface Scenario<Driver> {
   readonly event: Event
   readonly moment?: Moment
   readonly entryPoints: readonly EntryPoint[]
-  /** Set if it needs an idle machine or much time. It then has a cluster of its own, and runs one entry point at a time. */
+  /** Set if it needs an idle machine or much time. It then has a cluster of its own. */
   readonly soak?: true
   /** It must not branch on the entry point. */
   run(driver: Driver, test: Case): Promise<Result>
@@ -78,6 +78,8 @@ export interface Suite<Driver> {
   readonly authenticates?: true
   /** How many of the gate's cases share a cluster and run at the same time. Each starts a process. */
   readonly casesAtOnce?: number
+  /** Set if the entry points of a scenario of the soak may share its cluster, because they mostly wait. */
+  readonly soaksEntryPointsTogether?: true
   /** Why an entry point cannot run on this machine, or false if it can. */
   missing(entryPoint: EntryPoint): string | false
   startDriver(entryPoint: EntryPoint, test: Case): Promise<Driver>
