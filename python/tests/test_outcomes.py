@@ -185,27 +185,6 @@ class Attempts(OutcomeCase):
         self.once(lambda lease: self.start_waiter(self.fail, attempts=2), attempts=2, at_least=0)
         self.assertFalse(self.waiter.result(HANG))
 
-    def test_a_drain_ends_a_wait(self):
-        def work(lease):
-            self.start_waiter(self.fail, attempts=2)
-            self.waiter_client.close(drain=HANG)
-            return self.waiter.exception(HANG)
-
-        self.assertEqual(self.once(work, attempts=2).value.code, "CLOSED")
-
-    def test_a_lone_task_retries_by_itself(self):
-        async def work(lease):
-            tokens.append(lease.token)
-            return len(tokens) == 2 or fail()
-
-        async def main():
-            async with AsyncClient(self.member.url, timeout=HANG) as client:
-                return await client.run_once(self.name, work, at_least=600, ttl=600, attempts=2)
-
-        tokens = []
-        with self.assertLogs("leasehold"):
-            self.assertEqual(asyncio.run(main()), RunResult(True, True))
-
     def test_an_interruption_is_a_failure_that_this_caller_does_not_repeat(self):
         class SoftTimeLimitExceeded(Exception):
             pass

@@ -57,7 +57,14 @@ await t.test('on the newest Python, annotations stay lazy and signals lock nothi
 
 skip = missing('ruff', 'ruff', '--version')
 await t.test('ruff', { skip }, async (t) => {
-  const files = ['--no-cache', '--config', 'pyproject.toml', '.', join(ROOT, 'test', 'python')]
+  const files = [
+    '--no-cache',
+    '--config',
+    'pyproject.toml',
+    '.',
+    join(ROOT, 'test', 'python'),
+    join(ROOT, 'test', 'system', 'conformance', 'leases'),
+  ]
   await run(t, ['ruff', 'check', ...files])
   await run(t, ['ruff', 'format', '--check', ...files])
 })

@@ -47,14 +47,6 @@ async function runnerAndWaiter(t: Test, attempts: number, runnerScript: string, 
   return { runner, waiter, on, url: own.url, finish: () => writeFileSync(gate, '') }
 }
 
-t.test('a caller waits for the running job, and exits silently if that succeeds', async (t) => {
-  const { runner, waiter, finish } = await runnerAndWaiter(t, 3, 'true')
-  t.equal(waiter.child.exitCode, null)
-  finish()
-  t.strictSame(await resultOf(runner), [0, 'attempt 1\n', ''])
-  t.strictSame(await resultOf(waiter), [0, '', ''])
-})
-
 t.test('another replica repeats the run of one that lacks the command', async (t) => {
   const broken = runs.start('broken', flags('a', 3), 'no-such-command-here')
   await broken.waitForOutput('attempt 1 of 3 of broken failed on a with command not found')

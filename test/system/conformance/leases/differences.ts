@@ -1,0 +1,151 @@
+/** The differences between the entry points of leases that released programs need. */
+import type { Difference, EntryPoint } from '../harness/scenario.js'
+
+const PYTHON: readonly EntryPoint[] = ['python', 'pythonAsync']
+
+export const differences: readonly Difference[] = [
+  {
+    situation: 'A duration is a number',
+    usually: 'It is in milliseconds',
+    entryPoints: PYTHON,
+    instead: 'It is in seconds',
+    results: { 'a lock: its TTL is a number': { ttlMs: 80_000_000 } },
+  },
+  {
+    situation: "A leader's round throws, without `onError`",
+    usually: '`lead()` warns, and campaigns again',
+    entryPoints: PYTHON,
+    instead: '`lead()` warns, and raises the exception',
+    results: {
+      'a leader: a round throws without onError': {
+        caller: 'WorkError',
+        calls: 1,
+        record: 'WorkError',
+        endings: ['released'],
+      },
+    },
+  },
+  {
+    situation: "A leader's round returns neither `again` nor `stop`",
+    usually: '`lead()` warns, keeps the lease, and calls the work again',
+    entryPoints: PYTHON,
+    instead: 'The round fails with `INVALID_ARGUMENT`',
+    results: {
+      'a leader: a round returns no decision': {
+        reported: ['INVALID_ARGUMENT'],
+        log: [],
+        endings: ['released', 'released'],
+      },
+    },
+  },
+  {
+    situation: "A drain begins during a leader's round",
+    usually: "The round's signal aborts",
+    entryPoints: PYTHON,
+    instead: 'The round gets no signal until the drain ends. It can check `client.draining`',
+    results: { 'a leader: SIGTERM under the work': { interruption: 'none' } },
+  },
+  {
+    situation: 'A plain `close()` under running work',
+    usually: "The lease is left to expire, and a job's success is not recorded",
+    entryPoints: PYTHON,
+    instead: 'The lease is released when the work ends',
+    results: {
+      'a lock: a plain close() under the work': { lease: 'free', endings: ['released'] },
+      'a job: a plain close() under the work': { lease: 'kept', endings: ['released'], record: 'succeeded', log: [] },
+    },
+  },
+  {
+    situation: "The release after a lock's work gets no reply",
+    usually: 'The call warns and returns after 2 s',
+    entryPoints: PYTHON,
+    instead: "It does so after the client's `timeout`",
+    results: { 'a lock: the release takes 4 s': { isWaiting: true, log: [] } },
+  },
+  {
+    situation: 'A lease expires locally, but its release shows that the cluster still held it',
+    usually: 'The caller gets `LEASE_LOST`',
+    entryPoints: ['node'],
+    instead: 'The call returns its result',
+    results: { 'a lock: it expires only locally': { caller: 'returned' } },
+  },
+  {
+    situation: 'A partition is lost under a round',
+    usually: 'The round gets its signal, and runs until it returns',
+    entryPoints: ['pythonAsync'],
+    instead: 'The round is canceled',
+    results: { 'a partition: a round continues for 2 s after its revocation': { interruption: 'killed' } },
+  },
+  {
+    situation: 'A lease is lost under the work',
+    usually: 'The work gets its signal, and runs until it returns',
+    entryPoints: ['run'],
+    instead: 'The command is killed',
+    results: {
+      'a lock: it is revoked under the work': { interruption: 'killed' },
+      'a job: it is revoked under the work': { interruption: 'killed' },
+      'a job with attempts: it is revoked under the work': { interruption: 'killed' },
+    },
+  },
+  {
+    situation: 'An attempt is revoked, and it is not the last',
+    usually: 'Its caller gets the same result as the others, usually `JOB_FAILED`',
+    entryPoints: ['run'],
+    instead: 'It exits with 76, for a lost lease',
+    results: {
+      'a job with attempts: it is revoked under the work': { caller: 'LEASE_LOST' },
+      'a job with attempts: it is revoked just before the release': { caller: 'LEASE_LOST' },
+    },
+  },
+  {
+    situation: 'Work runs under a plain lock',
+    usually: 'Its outcome is not recorded',
+    entryPoints: ['run'],
+    instead: 'It is recorded, like that of a job',
+    results: { 'a lock: nothing happens': { isRecorded: true } },
+  },
+  {
+    situation: 'A shutdown begins while a caller waits for a lock',
+    usually: 'The caller waits until the drain ends, and gets `CLOSED`',
+    entryPoints: ['run'],
+    instead: 'It exits at once with 75',
+    results: { 'a lock: SIGTERM while it waits': { log: [] } },
+  },
+  {
+    situation: 'A shutdown begins under a lock or a job',
+    usually: 'The work runs on during the drain, and can succeed',
+    entryPoints: ['run'],
+    instead: 'The command gets the signal. With `--at-least`, its run has failed even if it exits with 0',
+    results: {
+      'a lock: SIGTERM under the work': { interruption: 'signaled' },
+      'a job: SIGTERM under the work': {
+        interruption: 'signaled',
+        log: ['recorded as failed'],
+        record: 'interrupted by SIGTERM',
+      },
+      'a job with attempts: SIGTERM under the work': {
+        caller: 'JOB_FAILED',
+        interruption: 'signaled',
+        log: ['attempt failed'],
+        record: 'interrupted by SIGTERM',
+      },
+    },
+  },
+  {
+    situation: 'The process is killed',
+    usually: 'The lease expires, and the run is recorded as `expired`',
+    entryPoints: ['run'],
+    instead: 'A watchdog stops the command, releases the lease, and records `run killed`',
+    results: {
+      'a lock: SIGKILL under the work': { endings: ['released'] },
+      'a job: SIGKILL under the work': { endings: ['released'], record: 'run killed' },
+    },
+  },
+  {
+    situation: 'The process exits in an outage, before its release has arrived',
+    usually: 'The lease expires, and the outcome is lost',
+    entryPoints: ['run'],
+    instead: 'A background process sends the release and the outcome after the outage',
+    results: { 'a job: the program exits in a restart': { record: 'succeeded', lease: 'kept', endings: ['released'] } },
+  },
+]

@@ -1,0 +1,45 @@
+/** What a scenario and a driver's program send each other. */
+import type { Duration } from '@leasehold/client'
+
+/** The one call that a program makes. Durations are strings, which every entry point reads alike. */
+export interface Call {
+  readonly feature: 'lock' | 'leader' | 'job' | 'partition'
+  readonly ttl: Duration
+  readonly wait?: Duration
+  readonly renewFor?: Duration
+  readonly slots?: number
+  readonly atLeast?: Duration
+  readonly attempts?: number
+  readonly count?: number
+  /** Whether a leader or a partition worker has an `onError`. */
+  readonly onError?: boolean
+  /** How long `close()` drains after SIGTERM. Without it, SIGTERM causes a plain `close()`. */
+  readonly drain?: Duration | undefined
+  /** The client's timeout. `leasehold run` has no such option. */
+  readonly timeout?: Duration
+  /** The API key, or null for none. */
+  readonly credential?: string | null
+}
+
+/** `finish` returns a value, which for a loop is 'stop'. `forget` returns nothing. */
+export type Action = 'finish' | 'again' | 'forget' | 'throw'
+
+/** Ends the running call of the work under one grant. */
+export interface Command {
+  readonly token: number
+  readonly action: Action
+}
+
+export type Message =
+  /** A call of the work has begun, and waits for a command. */
+  | { readonly type: 'started'; readonly token: number; readonly slot: number }
+  /** It got its abort signal, loss callback or SIGTERM, and keeps waiting. */
+  | { readonly type: 'signaled'; readonly token: number }
+  /** It got its command. */
+  | { readonly type: 'ended'; readonly token: number }
+  /** Its task was canceled, or its process killed. */
+  | { readonly type: 'killed'; readonly token: number }
+  | { readonly type: 'reported'; readonly error: string }
+  | { readonly type: 'closing' }
+  /** `caller` is 'returned', 'skipped', or an error's code or class. */
+  | { readonly type: 'result'; readonly caller: string }

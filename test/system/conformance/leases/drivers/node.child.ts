@@ -1,0 +1,58 @@
+/** The program of the Node.js entry point. It makes one call, and closes its client when its input ends. */
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { createClient, type Lease, LeaseholdError } from '@leasehold/client'
+import type { Action, Call, Command, Message } from './messages.js'
+
+class WorkError extends Error {}
+
+const settings = JSON.parse(process.argv[2]!) as Call & { name: string; endpoints: string[] }
+const { name, endpoints, credential, feature, ttl, wait, renewFor, slots, atLeast, attempts, count, drain } = settings
+const client = createClient({ endpoints, credential: credential ?? undefined, timeout: settings.timeout })
+const running = new Map<number, (action: Action) => void>()
+
+const print = (message: Message): void => console.log(JSON.stringify(message))
+const nameOf = (error: unknown): string =>
+  error instanceof LeaseholdError ? error.code : (error as Error).constructor.name
+const onError = settings.onError ? (error: unknown) => print({ type: 'reported', error: nameOf(error) }) : undefined
+
+async function work({ token, slot }: Lease, signal: AbortSignal): Promise<'stop' | 'again'> {
+  const onAbort = () => print({ type: 'signaled', token })
+  print({ type: 'started', token, slot })
+  if (signal.aborted) onAbort()
+  signal.addEventListener('abort', onAbort)
+  const action = await new Promise<Action>((resolve) => running.set(token, resolve))
+  signal.removeEventListener('abort', onAbort)
+  print({ type: 'ended', token })
+  if (action === 'throw') throw new WorkError('WorkError')
+  return ({ finish: 'stop', again: 'again', forget: undefined as never } as const)[action]
+}
+
+const returned = (value: unknown): string => (value === 'stop' ? 'returned' : `returned ${value}`)
+
+async function call(): Promise<string> {
+  if (feature === 'lock') return returned(await client.withLease(name, { ttl, wait, renewFor, slots }, work))
+  if (feature === 'job') {
+    const { ran, value } = await client.runOnce(name, { ttl, renewFor, atLeast: atLeast!, attempts }, work)
+    return ran ? returned(value) : 'skipped'
+  }
+  if (feature === 'leader') await client.lead(name, { ttl, renewFor, onError }, work)
+  else await client.partitions(name, { ttl, renewFor, onError, count: count! }, (_, ...rest) => work(rest[0], rest[1]))
+  return 'returned'
+}
+
+process.on('SIGTERM', () => {
+  void client.close({ drain })
+  print({ type: 'closing' })
+})
+const input = createInterface(process.stdin).on('line', (line) => {
+  const { token, action } = JSON.parse(line) as Command
+  running.get(token)?.(action)
+})
+// The test has died.
+input.on('close', process.exit)
+const caller = await call().catch(nameOf)
+input.off('close', process.exit)
+print({ type: 'result', caller })
+await once(input, 'close')
+await client.close()

@@ -1,0 +1,100 @@
+/** The result of a lease scenario: what the caller got, what the cluster recorded, and what was logged. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { waitFor } from '../../../support/until.js'
+import type { Case } from '../harness/case.js'
+import type { Program } from './drivers/driver.js'
+
+/** The first match applies. Null is for the lines in which `leasehold run` explains its exit code. */
+const LOG_KINDS: readonly (readonly [RegExp, string | null])[] = [
+  [/ not acquired: |was lost before the command exited|^no attempt of \S+ succeeded/, null],
+  [/^attempt \d+ of \d+ of \S+ failed/, 'attempt failed'],
+  [/^skipped \S+ whose run failed/, 'skipped a failure'],
+  [/could not release/, 'not released'],
+  [/is recorded as failed/, 'recorded as failed'],
+  [
+    /still (trying|retrying|waiting)|keeps failing|^partitions of .*(UNREACHABLE|NO_QUORUM|No member|No quorum)/,
+    'still waiting',
+  ],
+  [/^the drain /, 'drain ran out'],
+  [/must return/, 'no decision'],
+  [/WorkError/, 'work failed'],
+  [/may overlap|could not be renewed|is lost/, 'lost'],
+]
+
+/** Ignores the further lines of a warning. Anything of no known kind stands for itself, and so fails the comparison. */
+function kindsOf(log: string): string[] {
+  const warnings = [...log.matchAll(/^(?:leasehold|\(node:\d+\) \w+): (.*)/gm)].map((match) => match[1]!)
+  const kinds = warnings.map((text) => (LOG_KINDS.find(([pattern]) => pattern.test(text)) ?? [null, text])[1])
+  return [...new Set(kinds.filter((kind) => kind !== null))].sort()
+}
+
+/** `waitFor` for a probe that sends requests. Hundreds of cases may poll one cluster. */
+export const poll = (condition: string, probe: () => Promise<boolean>): Promise<boolean> =>
+  waitFor(condition, async () => (await probe()) || sleep(200, false))
+
+/** Sends an HTTP request as the admin, past the proxy. Resolves with null for a 404. */
+export async function request<Body>(test: Case, method: string, path: string, body?: object): Promise<Body | null> {
+  const { cluster, leader } = test.testbed
+  const headers = { ...cluster.headers, ...(body && { 'content-type': 'application/json' }) }
+  const init = { method, headers, ...(body && { body: JSON.stringify(body) }) }
+  const response = await waitFor(`${method} ${path} is served`, async () => {
+    const response = await fetch(`${cluster.url(leader)}${path}`, init).catch(() => null)
+    return response !== null && response.status < 500 && response
+  })
+  if (!response.ok && response.status !== 404) throw new Error(`${method} ${path}: ${await response.text()}`)
+  return response.ok ? ((await response.json()) as Body) : null
+}
+
+interface JobBody {
+  readonly lastSuccess: string | null
+  readonly lastError: { readonly error: string; readonly at: string } | null
+}
+
+/** The latest outcome: 'succeeded', an error, or 'none'. */
+export async function recordOf(test: Case): Promise<string> {
+  const job = await request<JobBody>(test, 'GET', `/v1/jobs/${test.name}`)
+  const { lastSuccess = null, lastError = null } = job ?? {}
+  if (lastError !== null && lastError.at > (lastSuccess ?? '')) return lastError.error.replace('exit 3', 'WorkError')
+  return lastSuccess === null ? 'none' : 'succeeded'
+}
+
+/** The holder name of the operator's leases. */
+export const RIVAL = 'rival'
+
+/** 'held' is under a token that the work got. 'kept' is the grant that a job leaves behind for `atLeast`. */
+export async function leaseOf(test: Case, program: Program): Promise<'free' | 'held' | 'kept' | 'rival'> {
+  const lease = await test.operator.get(test.name)
+  if (lease === null) return 'free'
+  if (lease.holders.some(({ token }) => program.all('started').some((call) => call.token === token))) return 'held'
+  return lease.holder === RIVAL ? 'rival' : 'kept'
+}
+
+/** Resolves once the program's release has reached the cluster, or its lease has expired. */
+export async function untilReleased(test: Case, program: Program): Promise<void> {
+  await poll('the lease is released', async () => (await leaseOf(test, program)) !== 'held')
+}
+
+/** Waits for the end of the program's call, and lets the program exit. */
+export async function observe(test: Case, program: Program) {
+  const caller = await program.result()
+  await program.exit()
+  const tokens = new Set(program.all('started').map(({ token }) => token))
+  const history: string[] = []
+  for await (const { events } of test.operator.history({ name: test.name }))
+    history.push(...events.filter(({ token }) => tokens.has(token!)).map(({ type }) => type))
+  return {
+    caller,
+    /** How often the work was called. */
+    calls: program.all('started').length,
+    /** How the work was asked or forced to stop. */
+    interruption: (['killed', 'signaled'] as const).find((type) => program.all(type).length > 0) ?? 'none',
+    reported: [...new Set(program.all('reported').map(({ error }) => error))].sort(),
+    log: kindsOf(program.process.log),
+    record: await recordOf(test),
+    lease: await leaseOf(test, program),
+    /** How each grant under which the work ran has ended. */
+    endings: history.filter((type) => ['released', 'expired', 'revoked'].includes(type)),
+  }
+}
+
+export type Observed = Awaited<ReturnType<typeof observe>>
