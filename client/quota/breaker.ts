@@ -2,8 +2,9 @@
  * The circuit breaker of a client's keyed takes, for middleware that fails open. Shared quotas have their own, in
  * draw-sender.ts.
  *
- * A take that ends in an outage starts a silence, and the next reply to any take ends it. Probes run in between, so a
- * silence is never just a lack of traffic. The breaker is open for callers whose timeout the silence has outlasted.
+ * A take that ends in an outage starts a silence of its quota, and the next reply to any take ends all silences. Probes
+ * run in between, so a silence is never just a lack of traffic. The breaker is open for callers whose timeout the
+ * silence of their own quota has outlasted: a cluster whose disk has stalled still decides rates, but no allowances.
  * NO_QUORUM, an admission by `whenUnavailable` and the denial of a blocked key need no quorum, and so end no silence.
  */
 
@@ -49,7 +50,9 @@ export class Breaker {
   /** The quotas whose last reply showed that they fail open. */
   readonly #failingOpen = new Set<string>()
   #replies = 0
-  #silence: { readonly sinceMs: number; readonly quota: string } | null = null
+  /** When the silence of each quota began. */
+  readonly #silences = new Map<string, number>()
+  #lastFailedQuota = ''
   #isProbing = false
   #usedMs = 0
 
@@ -70,11 +73,11 @@ export class Breaker {
   }
 
   /** Records the result of any take. */
-  answered({ take: { items }, failsOpen }: TakeCall, admission: Admission): void {
+  answered({ id, take: { items }, failsOpen }: TakeCall, admission: Admission): void {
     const { quota, key } = items[0]!
     if (!admission.admitted || admission.how !== 'unavailable') {
       if (admission.admitted || admission.reason !== 'blocked' || key === PROBE_KEY) this.#close()
-      if (admission.admitted || admission.reason === undefined) this.#deps.calls.decided()
+      if (admission.admitted || admission.reason === undefined) this.#deps.calls.decided(id, quota)
     }
     if (key === null || items.length > 1 || failsOpen === undefined) return
     const quotas = this.#failingOpen
@@ -96,39 +99,42 @@ export class Breaker {
   unanswered(quota: string, start: TakeStart | undefined): void {
     this.#usedMs = this.#deps.clocks.monotonicMs()
     const sinceMs = start?.replies === this.#replies ? start.atMs : this.#usedMs
-    this.#silence = { quota, sinceMs: Math.min(sinceMs, this.#silence?.sinceMs ?? sinceMs) }
+    if (this.#silences.size > QUOTAS_MAX) this.#silences.clear()
+    this.#silences.set(quota, Math.min(sinceMs, this.#silences.get(quota) ?? sinceMs))
+    this.#lastFailedQuota = quota
     if (!this.#isProbing) NO_CONTEXT.runInAsyncScope(this.#probe)
   }
 
   get isSilent(): boolean {
-    return this.#silence !== null
+    return this.#silences.size > 0
   }
 
-  /** Returns whether the breaker is open for a request with this timeout, and keeps the probes running. */
-  tryBypass(timeoutMs: number): boolean {
+  /**
+   * Returns whether the breaker is open for a request with this timeout, and keeps the probes running. The middleware of
+   * 0.6.0 passes no quota.
+   */
+  tryBypass(timeoutMs: number, quota = this.#lastFailedQuota): boolean {
     const { calls, clocks, wheel } = this.#deps
     if (this.hiddenError !== null) this.#close()
     wheel.checkStall()
     this.#usedMs = clocks.monotonicMs()
+    const sinceMs = this.#silences.get(quota)
     // A denial that comes after its take has timed out is a reply too.
-    return (
-      this.#silence !== null &&
-      Math.min(wheel.stalls.runningMs(this.#silence.sinceMs), calls.sinceDecisionMs) >= timeoutMs
-    )
+    return sinceMs !== undefined && Math.min(wheel.stalls.runningMs(sinceMs), calls.sinceDecisionMs()) >= timeoutMs
   }
 
   #close(): void {
     this.#replies++
-    this.#silence = null
+    if (this.isSilent) this.#silences.clear()
   }
 
   /** A peek needs the leader, as a take does, but charges and counts nothing. */
   readonly #probe = (): void => {
     const { calls, clocks, wheel } = this.#deps
     if (clocks.monotonicMs() - this.#usedMs >= IDLE_MS) this.#close()
-    this.#isProbing = this.#silence !== null
-    if (this.#silence === null) return
-    const { quota } = this.#silence
+    this.#isProbing = this.isSilent
+    if (!this.#isProbing) return
+    const quota = this.#lastFailedQuota
     const call = new ProbeCall({ mode: TAKE.peek, items: [takeItem(quota, 1, PROBE_KEY, null)] })
     calls.submit(call, clocks.monotonicMs() + PROBE_TIMEOUT_MS)
     void call.result
@@ -137,7 +143,7 @@ export class Breaker {
         ({ code }: LeaseholdError) => isOutage(code) || this.rejected(quota, code),
       )
       .then(() => {
-        this.#isProbing = this.#silence !== null
+        this.#isProbing = this.isSilent
         if (this.#isProbing) wheel.set(new Alarm(this.#probe), clocks.monotonicMs() + PROBE_PAUSE_MS)
       })
   }

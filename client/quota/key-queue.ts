@@ -26,7 +26,7 @@
 
 import { TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, LeaseholdError } from '../errors.js'
-import { STATE } from '../rpc/call.js'
+import { type Call, STATE } from '../rpc/call.js'
 import { BACKLOG_WAIT_MS_MAX } from '../rpc/pending-calls.js'
 import { backlogError } from '../rpc/reply-errors.js'
 import type { RequestOptions } from '../rpc/request.js'
@@ -434,14 +434,14 @@ export class KeyQueue {
     // Nor must a backlog of invalid takes, or an overload.
     else if (replies.sawInvalid && isAnswering) take.failed(exceededError(quota, UNAVAILABLE_MS))
     else if (sent?.call.rejection?.code === 'OVERLOADED') take.failed(this.#deps.calls.errorOf(sent.call))
-    else this.#undecided(take, nowMs)
+    else this.#undecided(take, sent?.call, nowMs)
     this.#advanceSoon()
   }
 
   /** Fails a take that has timed out without a decision, unless it may only be behind a backlog. */
-  #undecided(take: Queued<KeyTake>, nowMs: number): void {
+  #undecided(take: Queued<KeyTake>, call: Call | undefined, nowMs: number): void {
     const { calls, wheel } = this.#deps
-    const leftMs = take.patienceMs - calls.sinceDecisionMs
+    const leftMs = take.patienceMs - calls.sinceBacklogMovedMs(this.#owner.quota, call)
     if (leftMs <= 0) take.failed(this.#replies.error ?? unreachableError(this.#owner.quota))
     else if (nowMs >= take.deadlineMsMax) take.failed(backlogError('no'))
     else wheel.start(take.timeout, Math.min(leftMs, take.deadlineMsMax - nowMs))

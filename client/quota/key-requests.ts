@@ -55,7 +55,10 @@ export function sendTake(
     abandonedTakes.add(call)
   }
   call.criticality = criticality ?? null
-  if (isPatient) call.patienceMs = timeoutMs
+  if (isPatient) {
+    call.patienceMs = timeoutMs
+    call.quota = checkedItems[0]!.quota
+  }
   call.result.then(ended, () => ended())
   calls.submit(call, clocks.monotonicMs() + timeoutMs)
   return call.result

@@ -39,7 +39,7 @@ export function chargeKey(
   const timeout = timeoutMsOf(options)
   const breaker = breakerOf(limiter)
   if (breaker?.isSilent && !ifAvailable(() => limiter.closed) && passesInOutage(breaker, name, options)) {
-    if (breaker.tryBypass(timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS)))
+    if (breaker.tryBypass(timeout ?? Math.max(waitMsOf(options), DEFAULT_WAIT_MS), name))
       return logUnchecked(breaker, name, PASSES)
   }
   // Behind another take of its key, a request may wait for tokens without any reply of its own.

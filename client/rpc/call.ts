@@ -46,10 +46,12 @@ export abstract class Call extends Deadline {
   /** The time that was left until its deadline when it was submitted. */
   timeoutMs = 0
   /**
-   * Nonzero for a take of the middleware. Its deadline moves to this long after the client's last decided take, because
-   * until then it may only be behind a backlog.
+   * Nonzero for a take of the middleware. Its deadline moves to this long after the last decision of a take that it may
+   * have been behind.
    */
   patienceMs = 0
+  /** The quota of a take that has `patienceMs`. */
+  quota = ''
   /** How far the deadline may move. */
   deadlineMsMax = 0
   /** Attempts sent so far. */

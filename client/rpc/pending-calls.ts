@@ -38,6 +38,7 @@ const PING_AGAIN_MS = 250
 const STALL_MS = 1_000
 /** The most unanswered calls per client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
+const QUOTAS_MAX = 10_000
 /** The most that `Call.patienceMs` adds to a timeout. */
 export const BACKLOG_WAIT_MS_MAX = 10_000
 
@@ -68,7 +69,10 @@ export class PendingCalls implements CallTable {
   /** Calls that are ready to be retried but lack retry budget. */
   readonly #awaitingBudget = new Set<Call>()
   #lastId = 0
+  /** The last decision of a take, and that of each quota. */
   #decidedMs = Number.NEGATIVE_INFINITY
+  #decidedId = 0
+  readonly #decidedMsByQuota = new Map<string, number>()
   #closed = false
   /** Called whenever the last unanswered call finishes. */
   onIdle: (() => void) | null = null
@@ -94,15 +98,25 @@ export class PendingCalls implements CallTable {
   }
 
   /** How long this process has run since the cluster last decided one of its takes. */
-  get sinceDecisionMs(): number {
+  sinceDecisionMs(decidedMs = this.#decidedMs): number {
     const { wheel } = this.#deps
     wheel.checkStall()
-    return wheel.stalls.runningMs(this.#decidedMs)
+    return wheel.stalls.runningMs(decidedMs)
   }
 
-  /** Records the decision of a take. */
-  decided(): void {
+  /** The same for the takes that `call` may be behind: those of its quota, earlier ones, and any until it is sent. */
+  sinceBacklogMovedMs(quota: string, call: Call | undefined): number {
+    const isBehindLast = call !== undefined && (call.attempt === 0 || ((call.id - this.#decidedId) | 0) > 0)
+    if (isBehindLast) return this.sinceDecisionMs()
+    return this.sinceDecisionMs(this.#decidedMsByQuota.get(quota) ?? Number.NEGATIVE_INFINITY)
+  }
+
+  /** Records the decision of a take. Its quota is unknown if it has already timed out. */
+  decided(id: number, quota?: string): void {
     this.#decidedMs = this.#deps.clocks.monotonicMs()
+    this.#decidedId = id
+    if (this.#decidedMsByQuota.size > QUOTAS_MAX) this.#decidedMsByQuota.clear()
+    if (quota !== undefined) this.#decidedMsByQuota.set(quota, this.#decidedMs)
   }
 
   /**
@@ -273,7 +287,7 @@ export class PendingCalls implements CallTable {
       const call = this.#byId.get(id)
       if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
       // A late admission is not counted, because it may come from a member that fails open.
-      else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.decided()
+      else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.decided(id)
     }
     this.#outbox.schedule()
   }
@@ -316,14 +330,16 @@ export class PendingCalls implements CallTable {
   /** Applies `Call.patienceMs` at the deadline. Returns false if the call has no more time. */
   #extend(call: Call, nowMs: number): boolean {
     if (!this.#isBehindBacklog(call) || nowMs >= call.deadlineMsMax) return false
-    call.deadlineMs = Math.min(call.deadlineMsMax, nowMs + Math.max(1, call.patienceMs - this.sinceDecisionMs))
+    const leftMs = call.patienceMs - this.sinceBacklogMovedMs(call.quota, call)
+    call.deadlineMs = Math.min(call.deadlineMsMax, nowMs + Math.max(1, leftMs))
     // The queue drops calls that are near their deadline.
     if (call.state === STATE.ready && !call.queue!.has(call)) this.#outbox.add(call)
     return true
   }
 
-  #isBehindBacklog({ patienceMs, rejection }: Call): boolean {
-    return patienceMs > 0 && rejection?.code !== 'OVERLOADED' && this.sinceDecisionMs < patienceMs
+  #isBehindBacklog(call: Call): boolean {
+    const { patienceMs, quota, rejection } = call
+    return patienceMs > 0 && rejection?.code !== 'OVERLOADED' && this.sinceBacklogMovedMs(quota, call) < patienceMs
   }
 
   #expire(call: Call, nowMs: number): void {

@@ -53,7 +53,7 @@ class TakeTest(Case):
         self.let_attempts_time_out()
         self.detect_no_stalls()
         self.now = self.down_until = self.busy_until = 0.0
-        self.sent_to, self.refused = [], 0
+        self.sent_to, self.refused, self.busy_quota, self.busy_latency = [], 0, "q", 0.0
         self.enter(mock.patch.multiple("time", monotonic=lambda: self.now, sleep=self.sleep))
         self.enter(mock.patch("leasehold._transport.first_attempt._prepare", lambda *_: None))  # It needs a socket.
         self.enter(mock.patch("leasehold._transport.http.Connection.open", self.open))
@@ -69,7 +69,7 @@ class TakeTest(Case):
     def sleep(self, seconds):
         self.now += max(seconds, 1e-6)
         if self.now < self.busy_until:
-            self.state.breaker.replied(self.now, is_decision=True)
+            self.state.breakers.replied([self.busy_quota], self.now - self.busy_latency, self.now, is_decision=True)
 
     async def open(self, _runtime, endpoint, *_):
         if self.now < self.down_until:
@@ -77,9 +77,9 @@ class TakeTest(Case):
             raise NetworkError
         return Connection(self, endpoint.host.removesuffix(".invalid"))
 
-    def request(self, timeout):
+    def request(self, timeout, quota="q"):
         """Returns the status, and the code of a rejection."""
-        status, _, body = get(WSGIRateLimit(hello, self.quota, timeout=timeout, when_unavailable="deny"))
+        status, _, body = get(WSGIRateLimit(hello, self.client.quota(quota), timeout=timeout, when_unavailable="deny"))
         return status, None if status == 200 else json.loads(body)["code"]
 
     def test_a_request_waits_out_a_restart_without_retry_budget_and_sends_once_a_second(self):
@@ -107,6 +107,22 @@ class TakeTest(Case):
             started, self.busy_until = self.now, self.now + busy
             self.assertEqual(self.request(timeout=0.25), (503, code))
             self.assertAlmostEqual(self.now - started, lasts, delta=3 * STEP)
+
+    def test_another_quota_extends_the_wait_only_with_takes_that_were_sent_earlier(self):
+        for self.busy_latency, lasts in ((0, 0.25), (2, 2.25)):
+            self.start(a=(math.inf, None))
+            started, self.busy_until, self.busy_quota = self.now, math.inf, "other"
+            self.assertEqual(self.request(timeout=0.25), (503, "NO_QUORUM"))
+            self.assertAlmostEqual(self.now - started, lasts, delta=3 * STEP)
+
+    def test_the_failures_of_one_quota_do_not_open_the_breaker_of_another(self):
+        self.start(a=(math.inf, None))
+        for _ in range(5):
+            self.request(timeout=0.25)
+        self.assertEqual(len(self.sent_to), 2)
+        self.members["a"] = 0, DENIED
+        self.assertEqual(self.request(timeout=0.25, quota="login"), (429, "QUOTA_EXCEEDED"))
+        self.assertEqual(self.request(timeout=0.25), (503, "NO_QUORUM"))
 
     def test_a_direct_take_keeps_its_timeout_behind_a_backlog(self):
         self.start(a=(math.inf, None))

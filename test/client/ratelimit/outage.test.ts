@@ -317,6 +317,40 @@ t.test('behind a backlog, a request waits for at most 10 s more, and a direct ta
   t.equal(await direct, 'UNREACHABLE')
 })
 
+t.test('later takes of another quota do not extend the wait, but earlier ones do', async (t) => {
+  for (const options of [{}, { wait: 250 }]) {
+    const { world, client, get } = await scripted()
+    const { answer } = world
+    world.answer = (request) => (JSON.stringify(request.fields).includes('billed') ? null : answer(request))
+    const stuck = send(world.time, client, { key, ...options }, 'billed')
+    for (let n = 0; n < 10; n++) {
+      await get()
+      await world.time.advance(100)
+    }
+    t.match(await world.time.until(stuck), { status: 503, tookMs: 250 })
+
+    const [code, ...fields] = admitted({})!
+    let dueMs = world.time.nowMs
+    world.answer = ({ connection, id, attempt }) => {
+      dueMs += 100
+      world.time.after(dueMs - world.time.nowMs, () => connection.reply([id, attempt, code, fields]))
+      return null
+    }
+    for (let n = 0; n < 6; n++) void send(world.time, client, { key: () => n })
+    await world.time.advance(1)
+    t.equal((await world.time.until(send(world.time, client, { key, ...options }, 'login'))).decided, true)
+  }
+})
+
+t.test('the failures of one quota do not open it for another', async (t) => {
+  const { world, client, get } = await scripted()
+  const { answer } = world
+  world.answer = (request) => (JSON.stringify(request.fields).includes('billed') ? null : answer(request))
+  const billed = () => world.time.until(send(world.time, client, { key, whenUnavailable: 'allow' }, 'billed'))
+  t.same([(await billed()).tookMs, (await billed()).tookMs], [250, 0])
+  t.equal((await get()).decided, true)
+})
+
 t.test('a wait that is shorter than a round trip is no outage', async (t) => {
   for (const wait of [0, 20]) {
     const { world, get } = await scripted()

@@ -38,7 +38,7 @@ async def try_plain_take(
         is_known = transport.quota_policies.is_current(name, body.get("whenUnavailable") == "allow")
         if is_known and body.get("how") != "unavailable" and "takenAtMs" not in body:
             check_in(transport, first)
-            first.state.breaker.replied(time.monotonic(), is_decision=True)
+            first.state.breakers.replied((name,), first.started, time.monotonic(), is_decision=True)
             return admission_of(Reply(200, headers, body, 0.0))
     pending = TakeRequest(transport, [(name, take)], patience=patience)
     first.sent = transport.clock.now()  # Only a lease needs the time before its request.

@@ -129,7 +129,7 @@ class TakeRequest:
         call = Call("POST", self._path, body, headers, ("taken",))
         call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
         call.observer, call.current_headers, call.patience = self._observer, self._current_headers, self._patience
-        self._call = call
+        call.quota, self._call = self._names[0], call
         return call
 
     def _drops_estimate(self, reply: Reply) -> bool:
@@ -139,7 +139,7 @@ class TakeRequest:
         return rejected
 
     def _decide(self, reply: Reply) -> Admission:
-        record_reply(self._transport, reply)
+        record_reply(self._transport, self._names, reply)
         if len(self._names) == 1:
             self._remember_policy(reply)
         if reply.code not in (None, "QUOTA_EXCEEDED"):
@@ -190,10 +190,11 @@ class TakeRequest:
         await _refund(self._transport, self._items, self._admission, self._key)
 
 
-def record_reply(transport: Transport, reply: Reply) -> None:
+def record_reply(transport: Transport, quotas: Sequence[str], reply: Reply) -> None:
     """Call it with the response to each take or peek. A member without a quorum also fails open, or applies a block."""
     is_decision = reply.code in (None, "QUOTA_EXCEEDED") and reply.body.get("how") != "unavailable"
-    transport.state.breaker.replied(time.monotonic(), is_decision and "reason" not in reply.body)
+    now, took = time.monotonic(), transport.clock.now() - reply.sent
+    transport.state.breakers.replied(quotas, now - took, now, is_decision and "reason" not in reply.body)
 
 
 def refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str | None = None) -> None:

@@ -1,9 +1,11 @@
-"""A client's circuit breaker for takes, so that middleware requests do not each wait for a timeout during an outage.
+"""A client's circuit breakers for takes, so that middleware requests do not each wait for a timeout during an outage.
 
-A silence begins with a request that ends in an outage, and ends with the next reply to any take. The breaker is open
-for the limits whose timeout the silence has outlasted, and then lets one request at a time probe the cluster. It also
-needs two failures in a row. Requests that were in flight together count as one, so a single stall or frozen member
-does not open it.
+Each quota has its own, because a cluster whose disk has stalled still decides rates, but no allowances.
+
+A silence begins with a request that ends in an outage, and ends with the next reply to a take of its quota. The breaker
+is open for the limits whose timeout the silence has outlasted, and then lets one request at a time probe the cluster.
+It also needs two failures in a row. Requests that were in flight together count as one, so a single stall or frozen
+member does not open it.
 
 Every time is a `time.monotonic()`.
 """
@@ -11,10 +13,12 @@ Every time is a `time.monotonic()`.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 
 from .._runtime.core import lock
 
 _FAILURES_TO_OPEN = 2
+_QUOTAS_MAX = 10_000
 _PAUSE_MIN, _PAUSE_MAX = 0.25, 2.0
 
 
@@ -63,3 +67,31 @@ class CircuitBreaker:
     def _was_idle(self, now: float, timeout: float = 0.0) -> bool:
         """Whether no request has tried the cluster for a while."""
         return now >= max(self._pause_end, self._probed_at + timeout + _PAUSE_MIN) + _PAUSE_MAX
+
+
+class CircuitBreakers:
+    def __init__(self) -> None:
+        self.replied_at = -math.inf
+        """The last response to any take that was not an outage."""
+        self._last_decision = -math.inf, -math.inf
+        """When the take that was decided last was sent, and when it was decided."""
+        self._by_quota: dict[str, CircuitBreaker] = {}
+
+    def of(self, quota: str) -> CircuitBreaker:
+        if (breaker := self._by_quota.get(quota)) is not None:
+            return breaker
+        if len(self._by_quota) >= _QUOTAS_MAX:
+            self._by_quota.clear()
+        return self._by_quota.setdefault(quota, CircuitBreaker())
+
+    def replied(self, quotas: Iterable[str], sent_at: float, now: float, is_decision: bool) -> None:
+        self.replied_at = now
+        if is_decision:
+            self._last_decision = sent_at, now
+        for quota in quotas:
+            self.of(quota).replied(now, is_decision)
+
+    def backlog_moved_at(self, quota: str, sent_at: float) -> float:
+        """The last decision that a take may have been behind: of its own quota, or of a take that was sent before it."""
+        other_sent_at, decided_at = self._last_decision
+        return decided_at if other_sent_at <= sent_at else self.of(quota).decided_at

@@ -66,7 +66,9 @@ class Call:
     """False if it is not sent again once it may have been executed, because its caller paces the retries."""
     patience: float = 0.0
     """For a middleware's take, the limit's timeout. The call then waits for retry budget instead of failing, and lasts
-    until this long after the client's last decided take, because until then it may only be behind a backlog."""
+    until this long after the last decision of a take that it may have been behind."""
+    quota: str = ""
+    """The quota of a take that has `patience`."""
     fails_fast: bool = False
     """After an attempt whose response is lost, it is sent again only if that needs no backoff."""
     persistent: bool = False

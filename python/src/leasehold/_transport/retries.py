@@ -173,7 +173,7 @@ async def _wait_for_retry(sending: Sending, hint: float, delay: float, free: boo
         return False
     retry_at = now + min(delay, max(hint, left / 2, _BUDGET_POLL))  # The outage may end at any moment.
     while (left := sending.extend_deadline() - now) > 0:
-        if now >= retry_at and (free or state.breaker.replied_at > failed_at or state.budget.try_pay()):
+        if now >= retry_at and (free or state.breakers.replied_at > failed_at or state.budget.try_pay()):
             return True
         await runtime.sleep(min(left, retry_at - now if now < retry_at else _BUDGET_POLL))
         sending.client.check_open()

@@ -103,11 +103,15 @@ class Sending:
 
     def __post_init__(self) -> None:
         self._deadline_max = self.deadline + BACKLOG_WAIT_MAX if self.call.patience else math.inf
-        self._decision_seen = self.state.breaker.decided_at
+        self._decision_seen = time.monotonic() if self.first is None else self.first.started
+        self._left_queue_at = math.inf if self.first is None else self.first.started
 
     def extend_deadline(self) -> float:
         """Applies `Call.patience`, and returns the deadline."""
-        if self.call.patience and (decided_at := self.state.breaker.decided_at) > self._decision_seen:
+        if not self.call.patience:
+            return self.deadline
+        decided_at = self.state.breakers.backlog_moved_at(self.call.quota, self._left_queue_at)
+        if decided_at > self._decision_seen:
             # It counts from now, because this process may have been stalled since, and have decisions yet to read.
             self._decision_seen, end = decided_at, self.runtime.now() + self.call.patience
             self.deadline = max(self.deadline, min(self._deadline_max, end))
@@ -127,7 +131,7 @@ class Sending:
         limits, wait, queued_at = self.limits, self.wait, time.monotonic()
         if wait is not None:
             if wait.waiter in limits.waiting.admitted:
-                self.semaphore = limits.waiting
+                self.semaphore, self._left_queue_at = limits.waiting, min(self._left_queue_at, queued_at)
                 return
             self.semaphore = limits.rotating if wait.polled and queued_at < wait.end else limits.joining
         semaphore, deadline = self.semaphore, self.deadline
@@ -136,6 +140,7 @@ class Sending:
             extended = min(self._deadline_max, deadline + max(0.0, semaphore.answered_at - queued_at))
             self.deadline = min(self.call.not_after, max(self.extend_deadline(), extended))
             if self.caller in semaphore.admitted:
+                self._left_queue_at = min(self._left_queue_at, time.monotonic())
                 return
             left = self.deadline - (now := self.runtime.now())
             if left <= 0 and self.call.patience and semaphore.failed_at < queued_at:

@@ -14,7 +14,7 @@ from .._runtime.core import Runtime, current_pid, lock
 from ..errors import closed_error
 from .activity import Activity
 from .backoff import RetryBudget
-from .breaker import CircuitBreaker
+from .breaker import CircuitBreakers
 from .cleanups import Cleanups
 from .connection_limits import ConnectionLimits
 from .connections import Connections
@@ -52,7 +52,7 @@ class ProcessState:
         self.activity = Activity()
         self.refunds = Refunds(len(endpoints))
         self.budget = RetryBudget()
-        self.breaker = CircuitBreaker()
+        self.breakers = CircuitBreakers()
         self.write_timeout = WriteTimeout()
         self.warned_at = -math.inf
 

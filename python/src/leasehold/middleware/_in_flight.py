@@ -155,9 +155,9 @@ class Attempt:
     async def _peek(self, take: Take) -> _Reading:
         body = {"cost": take.cost, "key": take.key, "plan": take.plan, "peek": True}
         call = Call("POST", f"{self._quota._path}/take", body, expect=("taken",), separate_handshake=True)
-        call.is_take, call.patience = True, self._timeout
+        call.is_take, call.patience, call.quota = True, self._timeout, self._name
         reply = await self._transport.send(call, self._timeout)
-        record_reply(self._transport, reply)
+        record_reply(self._transport, (self._name,), reply)
         if reply.code not in (None, "QUOTA_EXCEEDED"):
             raise reply.error()
         admission = admission_of(reply)

@@ -169,7 +169,7 @@ class Limiter:
             )
 
     async def charge(self, take: Take) -> Passed | Rejected:
-        breaker, started = self._quota._transport.state.breaker, time.monotonic()
+        breaker, started = self._quota._transport.state.breakers.of(self._quota._name), time.monotonic()
         probing = breaker.is_open(self._timeout)
         if probing and not breaker.start_probe(self._timeout, started):
             self._log_outage(breaker.cause)
@@ -285,7 +285,7 @@ class Limiter:
         return await self._quota._admit(take, wait, self._timeout, self._passes_despite, patience=self._timeout)
 
     def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
-        breaker, now = self._quota._transport.state.breaker, time.monotonic()
+        breaker, now = self._quota._transport.state.breakers.of(self._quota._name), time.monotonic()
         if error.code in OUTAGE:
             breaker.failed(started, now, str(error))
             if breaker.is_open(self._timeout):

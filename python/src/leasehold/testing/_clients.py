@@ -21,7 +21,7 @@ from .._leases.drain import Drain
 from .._runtime.clock import Clock
 from .._runtime.core import Runtime, lock, run
 from .._transport.backoff import RetryBudget
-from .._transport.breaker import CircuitBreaker
+from .._transport.breaker import CircuitBreakers
 from .._transport.transport import Transport
 from ..errors import LeaseholdError, LeaseLostError
 from ..lease import Grant
@@ -57,7 +57,7 @@ def detach() -> None:
 def forget_outage() -> None:
     """Refills the retry budgets and closes the circuit breakers."""
     for transport in _all(Transport):
-        transport.state.budget, transport.state.breaker = RetryBudget(), CircuitBreaker()
+        transport.state.budget, transport.state.breakers = RetryBudget(), CircuitBreakers()
 
 
 def end_work() -> None:
