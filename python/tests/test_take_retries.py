@@ -18,6 +18,7 @@ from leasehold.middleware import WSGIRateLimit
 ADMITTED = 200, {}, b'{"taken": 1, "how": "key", "whenUnavailable": "allow"}'
 FAILED_OPEN = 200, {}, b'{"taken": 1, "how": "unavailable"}'
 DENIED = 429, {}, b'{"code": "QUOTA_EXCEEDED"}'
+BAD_GATEWAY = 502, {}, b""
 STEP = 0.01
 
 
@@ -135,6 +136,25 @@ class TakeTest(Case):
             self.start(a=(math.inf, None), b=(0, ADMITTED))
             self.assertTrue(take())
         self.assertEqual(self.sent_to, ["a", "b"] * 2)
+
+    def test_silence_resends_a_rate_at_most_once_and_only_to_another_endpoint(self):
+        for names, sent in (("a", 1), ("ab", 2), ("abcde", 2)):
+            self.start(**dict.fromkeys(names, (4.5, ADMITTED)))
+            self.sent_to.clear()
+            self.assertTrue(self.quota.try_take(key="k"))
+            self.assertEqual((len(self.sent_to), len(set(self.sent_to))), (sent, sent))
+
+    def test_an_earlier_attempts_admission_wins_over_a_denial(self):
+        self.start(a=(1.2, ADMITTED), b=(1.2, DENIED))
+        self.assertTrue(self.quota.try_take(key="k"))
+
+    def test_a_direct_take_fails_at_once_behind_a_failing_proxy_unless_it_is_known_to_be_counted(self):
+        self.enter(mock.patch("leasehold._transport.refunds.Refunds.add"))
+        for counted, is_quick in (({("q",): False}, True), ({}, True), ({("q",): True}, False)):
+            self.start(a=(0, BAD_GATEWAY))
+            self.client._transport.counted, started = counted, self.now
+            self.fails("UNREACHABLE", self.quota.try_take, key="k")
+            self.assertEqual(self.now == started, is_quick)
 
     def test_the_late_reply_of_a_slow_member_counts(self):
         self.start(a=(0.8, DENIED), b=(0.8, DENIED))

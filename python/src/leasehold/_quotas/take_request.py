@@ -81,7 +81,7 @@ class TakeRequest:
             call = self._prepare()
             counted = self._transport.counted.get(self._names)
             call.is_take, call.logged = True, counted is True
-            call.fails_fast = counted is False and not self._patience and self._observer is None
+            call.fails_fast = not counted and not self._patience and self._observer is None
             # A silent member must leave time to ask another. A shorter wait would charge twice after every hiccup.
             call.attempt_timeout = min(_ATTEMPT_TIMEOUT_MAX, max(_ATTEMPT_TIMEOUT_MIN, timeout / 2))
             call.connect_timeout = _ATTEMPT_TIMEOUT_MAX

@@ -63,7 +63,8 @@ async def _resume(sending: Sending, first: FirstAttempt, attempt_timeout: float)
     first.connection = None
     if first.failure is not None:
         raise first.failure
-    response = first.response or await connection.finish(sending.until(first.started + attempt_timeout))
+    end = math.inf if sending.outwaits_silence else first.started + attempt_timeout
+    response = first.response or await connection.finish(sending.until(end))
     if response[0] != ENDED:
         return response
     connection.close()
@@ -90,7 +91,7 @@ async def _exchange(sending: Sending, endpoint: Endpoint, attempt: int, attempt_
     call.update_fields()
     now, deadline = sending.runtime.now(), sending.extend_deadline()
     # A call that cannot be repeated gains nothing by giving up early.
-    end = now + attempt_timeout if call.repeatable or wait else math.inf
+    end = now + attempt_timeout if (call.repeatable and not sending.outwaits_silence) or wait else math.inf
     if call.attempts is not None:
         attempt = call.attempts = call.attempts + 1
     remaining = (deadline if call.awaits_late_replies else min(deadline, end)) - now

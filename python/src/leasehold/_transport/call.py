@@ -70,7 +70,7 @@ class Call:
     quota: str = ""
     """The quota of a take that has `patience`."""
     fails_fast: bool = False
-    """After an attempt whose response is lost, it is sent again only if that needs no backoff."""
+    """Once it may have been executed, it is sent again only if that needs no backoff, or a member was silent."""
     persistent: bool = False
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     final: tuple[str, ...] = ()

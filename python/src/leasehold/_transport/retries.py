@@ -20,8 +20,6 @@ from .sending import FirstAttempt, Sending, Wait
 from .state import ClientState, ProcessState
 
 _REDIALS_MAX = 2  # The immediate retries after a member or a proxy has stopped. One endpoint may lead to several.
-# A member holds a take for 1.5 s while it has no leader. If the next member got it sooner, each would charge the rate.
-_RESENT_TAKE_TIMEOUT = 2.0
 _BUDGET_POLL = 0.05
 _WARNING_INTERVAL = 60.0
 _FAILOVER = {*OUTAGE, "WRONG_CLUSTER"}
@@ -65,7 +63,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
     failed: dict[Endpoint, str] = {}
     attempt = backoffs = redials = 0
     refusal: LeaseholdError | None = None
-    last_response, any_timed_out = "", False
+    last_response, any_timed_out, was_held = "", False, False
     while True:
         if (first := sending.first) is None:
             await sending.admit()
@@ -85,8 +83,8 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
             # A frozen member must leave time to renew at another. If it is only slow, its late reply counts.
             write_timeout = min(write_timeout, (call.expires - attempted_at) / 3)
         attempt_timeout = max(attempt_timeout, write_timeout)
-        if call.is_take and any_timed_out and not call.logged:
-            attempt_timeout = max(attempt_timeout, _RESENT_TAKE_TIMEOUT)
+        # Each attempt that a silent member holds may charge a rate, so only one is left, and only for another member.
+        sending.outwaits_silence = call.is_take and not call.logged and (was_held or len(connections.endpoints) == 1)
         try:
             reply = await send_attempt(sending, endpoint, attempt, attempt_timeout)
             if reply.status == 401 and attempt == 1:
@@ -111,7 +109,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
             last_response = f"{endpoint.url} last responded with {error}"
         except LeaseholdError as failure:
             call.check_not_aborted()  # The member is not at fault.
-            error = failure
+            error, was_held = failure, was_held or (sending.timed_out and sending.sent is not None)
             if last_response and error.code == "UNREACHABLE":  # The member that is down may not be the cause.
                 error.args = (f"{error}; {last_response}",)
             if error.code == "UNREACHABLE" and sending.proxy_error not in str(error):
@@ -146,7 +144,7 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
                 # The hint of a member that is stopping does not apply to the next one.
                 hint = 0.0 if error.code == "SHUTTING_DOWN" else error.retry_after
                 delay = hint + jitter.uniform(0, backoff_max(backoffs, call.persistent or call.patience > 0))
-        if delay > 0 and call.fails_fast and (sending.was_cut or error.executed == "unknown") and not sending.timed_out:
+        if delay > 0 and call.fails_fast and call.maybe_executed and not was_held:
             raise error
         # A short stall times out all calls in flight, which no budget covers. The semaphore and timeout cap that rate.
         free = delay == 0 or call.persistent or sending.timed_out

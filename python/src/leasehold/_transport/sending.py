@@ -90,6 +90,8 @@ class Sending:
     unanswered: list[Unanswered] = field(default_factory=list)
     timed_out: bool = False
     """The last attempt got no response in time."""
+    outwaits_silence: bool = False
+    """Once the current attempt has been sent, it waits until the deadline."""
     connected: bool = False
     """An attempt has opened a connection."""
     handshake_cut_short: bool = False
