@@ -20,6 +20,7 @@ const CLOSE_MS = 1_000
 const LOOKUPS_MAX = 64
 /** Further takes stay charged, if they were. */
 const BACKLOG_MAX = 10_000
+const SHELVED_MAX = 1_000
 const QUOTAS_MAX = 10_000
 const TOO_LATE = 'the cluster did not respond in time'
 
@@ -48,6 +49,8 @@ export class AbandonedTakes {
   /** Whether each quota counts usage, as of the last reply that showed it. */
   readonly #counted = new Map<string, boolean>()
   readonly #backlog: { readonly call: TakeCall; readonly untilMs: number }[] = []
+  /** Takes in doubt from quotas that had only rates. The next reply shows whether an allowance had been added. */
+  #shelved: { readonly call: TakeCall; readonly untilMs: number }[] = []
   readonly #pending = new Set<Promise<unknown>>()
   #lookups = 0
 
@@ -71,7 +74,14 @@ export class AbandonedTakes {
     const isCharged = admission.admitted && admission.how === 'key' && mode <= TAKE.upTo
     if (!counted && !isCharged) return
     if (this.#counted.size > QUOTAS_MAX) this.#counted.clear()
+    const isNewlyCounted = counted && this.#counted.get(quota) === false
     this.#counted.set(quota, counted)
+    if (!isNewlyCounted) return
+    const nowMs = this.#deps.clocks.monotonicMs()
+    const recent = this.#shelved.filter(({ untilMs }) => untilMs > nowMs)
+    this.#shelved = recent.filter(({ call }) => !this.concerns(call))
+    this.#backlog.push(...recent.filter(({ call }) => this.concerns(call)))
+    this.#advance()
   }
 
   /** Whether allowances may have been charged for a call that has ended, without its result showing it. */
@@ -83,9 +93,12 @@ export class AbandonedTakes {
 
   /** Takes over a call that has ended, and that nobody will continue. */
   add(call: TakeCall): void {
-    if (!this.concerns(call)) return
-    if (this.#backlog.length >= BACKLOG_MAX) this.#warn(call, 'too many refunds are pending')
-    else this.#backlog.push({ call, untilMs: this.#deps.clocks.monotonicMs() + RETRY_MS })
+    if (!call.inDoubt) return
+    const entry = { call, untilMs: this.#deps.clocks.monotonicMs() + RETRY_MS }
+    if (!this.concerns(call)) {
+      if (call.take.mode <= TAKE.upTo && this.#shelved.push(entry) > SHELVED_MAX) this.#shelved.shift()
+    } else if (this.#backlog.length >= BACKLOG_MAX) this.#warn(call, 'too many refunds are pending')
+    else this.#backlog.push(entry)
     this.#advance()
   }
 

@@ -58,9 +58,13 @@ export function warnIfOverruled(name: string, { whenUnavailable }: AnyOptions): 
     warn('whenUnavailable', `is 'deny', but the quota ${name} has admitted a request by failing open; change the quota`)
 }
 
-/** Returns the verdict on a request without a decision, and records it if it passes. */
+/** Returns the verdict on a request without a decision, and logs it if it passes, or if an outage has caused its 503. */
 export function logUnchecked(breaker: Breaker | undefined, name: string, verdict: Verdict): Verdict {
   if (verdict.passes) breaker?.unchecked.passed(name)
+  else if (verdict.body.code !== 'NO_QUORUM') return verdict
+  else if (breaker?.unchecked.rejected !== undefined) breaker.unchecked.rejected(name)
+  // The limiter hides its client, or that is of an older release.
+  else warn('quota', `${name} got no decision in time; such requests get 503`)
   return verdict
 }
 
@@ -79,6 +83,5 @@ export function withoutDecision(
   else if (isForbidden(code)) warn('quota', `may not be used: ${message}`)
   else if (code === 'LIMIT_REACHED') warn('quota', `cannot be used: ${message}`)
   else if (!isOutage(code) && code !== 'CLOSED') warn('quota', `cannot be checked: ${name}: ${code}`)
-  else if (isOutage(code) && choice === 'deny') warn('quota', `${name} got no decision in time; such requests get 503`)
   return choice === 'allow' ? PASSES : undecided(name, isOutage(code) ? 'NO_QUORUM' : code, afterMs)
 }

@@ -19,6 +19,7 @@ ADMITTED = 200, {}, b'{"taken": 1, "how": "key", "whenUnavailable": "allow"}'
 FAILED_OPEN = 200, {}, b'{"taken": 1, "how": "unavailable"}'
 DENIED = 429, {}, b'{"code": "QUOTA_EXCEEDED"}'
 BAD_GATEWAY = 502, {}, b""
+COUNTED = 200, {}, b'{"taken": 1, "how": "key", "takenAtMs": 1}'
 STEP = 0.01
 
 
@@ -155,6 +156,22 @@ class TakeTest(Case):
             self.client._transport.counted, started = counted, self.now
             self.fails("UNREACHABLE", self.quota.try_take, key="k")
             self.assertEqual(self.now == started, is_quick)
+
+    def test_a_request_that_passes_unchecked_is_refunded(self):
+        refund = self.enter(mock.patch("leasehold._transport.refunds.Refunds.add"))
+        self.start(a=(math.inf, None))
+        self.client._transport.counted["q",] = True
+        self.assertEqual(get(WSGIRateLimit(hello, self.quota, when_unavailable="allow"))[0], 200)
+        refund.assert_called_once()
+
+    def test_a_take_that_timed_out_is_refunded_once_its_quota_shows_a_new_allowance(self):
+        refund = self.enter(mock.patch("leasehold._transport.refunds.Refunds.add"))
+        self.start(a=(math.inf, None))
+        self.fails("UNREACHABLE", self.quota.try_take, key="k")
+        for response, refunds in ((ADMITTED, 0), (COUNTED, 1), (COUNTED, 1)):
+            self.members["a"] = 0, response
+            self.quota.try_take(key="other")
+            self.assertEqual(refund.call_count, refunds)
 
     def test_the_late_reply_of_a_slow_member_counts(self):
         self.start(a=(0.8, DENIED), b=(0.8, DENIED))

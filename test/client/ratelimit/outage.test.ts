@@ -413,6 +413,35 @@ t.test('each outage and recovery is logged with its count, and outages in quick 
   }
 })
 
+t.test('every outage in which requests get 503 is logged, with the period that its count covers', async (t) => {
+  const { world, get } = await scripted({})
+  const { answer } = world
+  for (const _ of [1, 2]) {
+    world.mute()
+    for (const _ of [1, 2]) t.equal((await get()).status, 503)
+    world.answer = answer
+    await get()
+    await world.time.advance(9_000)
+  }
+  await get()
+  const lines = [/api got no decision; requests get 503/, /checked again; requests that got 503: 2 in the last 10 s$/]
+  t.match(world.warnings, [...lines, ...lines])
+})
+
+t.test('a take that timed out is refunded once its quota shows a new allowance', async (t) => {
+  const spec = { perKey: true, bandwidths: ['100/s'] } as const
+  const { cluster, client, get } = await real(t, 1, spec)
+  await get({ key })
+  await cluster.until(cluster.client().setQuota('api', { ...spec, allowances: ['10/month'] }))
+  await cluster.until(client.admit('api', 'late', 1, { timeout: 1 }).catch(() => {}))
+  await cluster.advance(1_000)
+  const used = async () => (await cluster.until(client.listUsage('api'))).usage.find(({ key }) => key === 'late')?.used
+  t.equal(await used(), 1)
+  await get({ key })
+  await cluster.advance(1_000)
+  t.equal((await used()) ?? 0, 0)
+})
+
 t.test('a stall of this process does not open it', async (t) => {
   const { world, get } = await scripted()
   const { answer } = world

@@ -119,8 +119,10 @@ class TakeRequest:
             self._admission, self._call.maybe_executed = None, True  # It may still commit.
         if self._admission is not None:
             refund(self._transport, self._items, self._admission, self._key)
-        elif self._call.maybe_executed and self._transport.counted.get(self._names) is not False:
-            self._transport.refunds.add(", ".join(self._names), self._undo)
+        elif self._call.maybe_executed:
+            # A quota that had only rates may have been given an allowance since. Its next response shows that.
+            refunds, had_only_rates = self._transport.refunds, self._transport.counted.get(self._names) is False
+            (refunds.shelve if had_only_rates else refunds.add)(", ".join(self._names), self._undo)
 
     def _prepare(self) -> Call:
         last, body, headers = self._call, self._body, {"Idempotency-Key": self._key}
@@ -153,7 +155,9 @@ class TakeRequest:
         known = self._transport.counted
         if len(known) >= _KNOWN_QUOTAS_MAX and self._names not in known:
             known.clear()
-        known[self._names] = counted
+        was_counted, known[self._names] = known.get(self._names), counted
+        if counted and was_counted is False:
+            self._transport.refunds.unshelve(", ".join(self._names))
 
     def _remember_policy(self, reply: Reply) -> None:
         """Members up to 0.4.0 do not send `whenUnavailable`, and show it only by failing open."""

@@ -21,6 +21,7 @@ from ..errors import LeaseholdError
 Job = Callable[[], Coroutine[Any, Any, None]]
 
 _JOBS_MAX = 65536
+_SHELVED_MAX = 1000
 _AGE_MAX = 300.0  # Half of the time for which the cluster remembers a take or a settle.
 _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
 _FLUSH_MAX = 2.0
@@ -32,6 +33,7 @@ class Refunds:
     def __init__(self, members: int) -> None:
         self._members, self._pid = members, os.getpid()
         self._jobs: deque[tuple[float, str, Job]] = deque()
+        self._shelved: deque[tuple[float, str, Job]] = deque(maxlen=_SHELVED_MAX)
         self._wakeup: Wakeup | None = None
         """Set while the thread runs."""
         self._flushed_at = math.inf
@@ -48,6 +50,18 @@ class Refunds:
             if self._wakeup is not None or self._start():
                 return None
         _warn(what, "cannot start a thread")
+
+    def shelve(self, what: str, job: Job) -> None:
+        """Keeps a job that is probably needless, and so must delay no exit. It runs only after `unshelve`."""
+        with lock():
+            self._shelved.append((time.monotonic(), what, job))
+
+    def unshelve(self, what: str) -> None:
+        with lock():
+            jobs = [job for at, name, job in self._shelved if name == what and time.monotonic() < at + _AGE_MAX]
+            self._shelved = deque((one for one in self._shelved if one[1] != what), _SHELVED_MAX)
+        for job in jobs:
+            self.add(what, job)
 
     def _start(self) -> bool:
         with lock():

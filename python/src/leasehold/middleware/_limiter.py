@@ -282,7 +282,7 @@ class Limiter:
         return take, await attempt.admit(wait, partial(self._take, take)), attempt
 
     async def _take(self, take: Take, wait: float) -> Admission:
-        return await self._quota._admit(take, wait, self._timeout, self._passes_despite, patience=self._timeout)
+        return await self._quota._admit(take, wait, self._timeout, patience=self._timeout)
 
     def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
         breaker, now = self._quota._transport.state.breakers.of(self._quota._name), time.monotonic()
@@ -321,9 +321,6 @@ class Limiter:
     @property
     def _fails_open(self) -> bool:
         return self._choice_for("UNREACHABLE") == "allow"
-
-    def _passes_despite(self, error: LeaseholdError) -> bool:
-        return self._choice_for(error.code) == "allow"
 
     def _undecided(self, allow: bool, code: str = "NO_QUORUM", cause: str | None = None) -> Passed | Rejected:
         cause = cause or _CAUSES.get(code)

@@ -108,13 +108,13 @@ def test_revoke(leasehold_server):
 @twice
 def test_outage(leasehold_server, run):
     lease = client.acquire("kept", ttl="1h")
-    assert not client._transport.state.breaker.is_open(0.0)
+    assert not client._transport.state.breakers.of("api").is_open(0.0)
     if run == 0:
         leasehold_server.stop()
         assert [status_of(impatient) for _ in range(3)] == [503] * 3
-        assert client._transport.state.breaker.is_open(0.0)
+        assert client._transport.state.breakers.of("api").is_open(0.0)
         leasehold_server.start()
-        assert not client._transport.state.breaker.is_open(0.0)
+        assert not client._transport.state.breakers.of("api").is_open(0.0)
         lease.renew()
         leasehold_server.stop()
         with pytest.raises(LeaseholdError, match="UNREACHABLE"):
