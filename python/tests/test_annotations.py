@@ -6,6 +6,7 @@ import inspect
 import sys
 import threading
 import unittest
+from unittest import mock
 
 from support import Case, shared_member
 from test_frameworks import needs
@@ -56,6 +57,15 @@ class AnnotationCase(Case):
 
 
 class ClientTest(AnnotationCase):
+    def test_a_mock_of_a_method_is_work(self):
+        class Mailer:
+            async def flush(self, lease):
+                pass
+
+        for index, mailer in enumerate((mock.create_autospec(Mailer, instance=True), mock.AsyncMock(spec=Mailer))):
+            asyncio.run(self.async_client.run_once(f"{self.name}-{index}", mailer.flush, at_least="1h"))
+            mailer.flush.assert_awaited_once()
+
     def test_work(self):
         stop, ignore = threading.Event(), callables(lambda: None)[0]
         for index, work in enumerate(callables(lambda: stop.set() or "stop")):

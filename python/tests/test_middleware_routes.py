@@ -110,6 +110,25 @@ class FastAPITest(RouteCase):
             self.assertEqual((response.status_code, self.used("bob")), (status, used))
             self.assertEqual("ratelimit" in response.headers, status != 500)
 
+    def test_a_rejection_does_not_inherit_cache_control(self):
+        def cacheable(response: self.fastapi.Response):
+            response.headers["cache-control"] = "max-age=60"
+
+        self.app.get("/", dependencies=[self.fastapi.Depends(cacheable), self.depends(key=lambda _: "a")])(lambda: "")
+        browser = self.browse()
+        self.assertEqual([browser.get("/").headers["cache-control"] for _ in range(6)][4:], ["max-age=60", "no-store"])
+
+    def test_a_sub_application_with_its_parents_exception_handlers(self):
+        from leasehold.middleware.fastapi import enable_rate_limits
+
+        self.app.add_exception_handler(429, lambda request, error: self.fastapi.Response("own", 418))
+        child = self.fastapi.FastAPI(exception_handlers=self.app.exception_handlers)
+        enable_rate_limits(child)
+        child.get("/", dependencies=[self.depends(key=lambda _: "a")])(lambda: "")
+        self.app.mount("/child", child)
+        browser = self.browse()
+        self.check_limit(lambda: browser.get("/child/"))
+
     def test_a_rejection_passes_dependencies_and_exception_handlers_unchanged(self):
         fastapi, seen = self.fastapi, []
 

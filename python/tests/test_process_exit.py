@@ -4,7 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from support import HANG, Case, shared_member, temporary_directory, until
+from support import HANG, Case, run_program, shared_member, temporary_directory, until
+from test_frameworks import needs
 
 LEASES = ["lead", "partitions", "partitions%2Fworkers"]
 
@@ -36,6 +37,10 @@ class ProcessExitTest(Case):
         output, held = self.run_and_exit("idle")
         self.assertEqual((held, shared_member().lease(f"{self.name}%2Fstandby")["waiters"]), ([], 0))
         self.assertEqual(set(output.splitlines()), {"lead", "partitions", "cleanup", "the client is open"})
+
+    @needs("gevent")
+    def test_gevent_does_not_wait_for_a_release_in_an_outage(self):
+        self.assertEqual(run_program("gevent_wait.py"), {"returned": True, "was_repeated": True})
 
     def test_nothing_is_released_under_a_running_round(self):
         output, held = self.run_and_exit("hung")

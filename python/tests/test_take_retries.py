@@ -213,6 +213,14 @@ class PolicyTest(unittest.TestCase):
             policies.saw_take("q", True, may_be_mapped)
             self.assertEqual((policies.policy("q"), policies.start_read("q", 5)), (expected, True))
 
+    def test_a_direct_take_follows_the_setting_of_its_mapped_key_and_the_middleware_that_of_the_quota(self):
+        for own, mapped_fails_open in (("allow", False), ("deny", True)):
+            policies = QuotaPolicies()
+            policies.saw_read("q", own)
+            policies.saw_take("q", own == "allow", may_be_mapped=False)
+            policies.saw_take("q", mapped_fails_open, may_be_mapped=True)
+            self.assertEqual((policies.policy("q"), policies.fails_open("q")), (own, mapped_fails_open))
+
 
 class SlowStartTest(unittest.TestCase):
     def test_it_grows_only_during_a_burst(self):

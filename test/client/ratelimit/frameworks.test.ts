@@ -1,4 +1,5 @@
 /** What is specific to a framework: how earlier middleware sets headers, and how a limit can run twice. */
+import { isDeepStrictEqual } from 'node:util'
 import { rateLimitFetch, rateLimitHook } from '@leasehold/client/ratelimit'
 import fastify from 'fastify'
 import { Hono } from 'hono'
@@ -33,6 +34,38 @@ claim("a rejection keeps the headers in Hono's context, and its own", async (t, 
       ...(quota === 'cors' && { 'access-control-allow-origin': '*' }),
     })
   }
+})
+
+claim('a Hono rejection is not cacheable, and changes no response that replaces it', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('pages', perHour(1)))
+  await cluster.until(client.admit('pages', key()))
+  const { hono } = rateLimitFetch(client, 'pages', { key })
+  const app = new Hono()
+  app.use('/cached', (c, next) => {
+    c.header('cache-control', 'max-age=60')
+    return next()
+  })
+  app.get('/cached', hono, (c) => c.text('ran'))
+  app.get('/replaced', async (c, next) => (await hono(c, next)) && c.body('fallback'))
+  const get = (path: string) => cluster.until(Promise.resolve(app.request(path)))
+  const cached = await get('/cached')
+  t.same([cached.status, cached.headers.get('cache-control')], [429, 'no-store'])
+  const { status, headers } = await get('/replaced')
+  t.same([status, headers.has('retry-after'), /problem/.test(headers.get('content-type') ?? '')], [200, false, false])
+})
+
+claim('a spy on admit() sees only the documented options', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('spied', perHour(1)))
+  const admit = client.admit.bind(client)
+  const calls: unknown[] = []
+  client.admit = (...args) => {
+    calls.push(args)
+    return admit(...args)
+  }
+  await cluster.until(rateLimitFetch(client, 'spied', { key })(() => new Response())(new Request('http://api.test/')))
+  t.ok(isDeepStrictEqual(calls[0], ['spied', 'acme', 1, { timeout: '250ms' }]))
 })
 
 claim('a Fastify hook on the app and on a route warns once, and charges twice', async (t, cluster) => {

@@ -1,5 +1,7 @@
 /** The outcomes that `leasehold run` reports, with real processes. Retries are tested in attempts.long.ts. */
 
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { closeSync, copyFileSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import t from '#tap'
@@ -101,6 +103,22 @@ t.test('an outcome reaches a server that is down until run has exited', async (t
   for (const [name, error] of Object.entries({ failing: 'exit 3', killed: 'run killed' }))
     t.equal((await waitFor(`${name} has an error`, async () => (await on.job(name))?.lastError)).error, error)
   t.ok(await isKept('failing', on))
+})
+
+t.test("the process that reports a late outcome holds none of the caller's descriptors", async (t) => {
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('n1')
+  const args = ['run', 'locked', ...KEPT, '--url', cluster.url('n1'), '--', 'sh', '-c', 'echo ready; read _; exit 3']
+  // Descriptor 9 stands for a file lock. `close` waits until no process has it open.
+  const stdio = Array.from({ length: 10 }, (_, fd) => (fd < 2 || fd === 9 ? 'pipe' : 'ignore'))
+  const child = spawn(process.execPath, [MAIN, ...args], { stdio })
+  await once(child.stdout!, 'data')
+  await cluster.kill('n1')
+  child.stdin!.end()
+  t.equal((await once(child, 'close'))[0], 3)
+  await cluster.serve('n1')
+  const on = new Runs(() => ({ ...server, url: cluster.url('n1') }))
+  await waitFor('the outcome is reported', async () => (await on.job('locked'))?.lastError)
 })
 
 t.test('a command that releases the lease itself still has an outcome', async (t) => {
