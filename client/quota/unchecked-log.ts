@@ -60,7 +60,9 @@ export class UncheckedLog {
     const earlier = episode.requests.get(outcome) ?? 0
     episode.requests.set(outcome, earlier + 1)
     if (earlier === 0)
-      this.#deps.warn(`the rate limit ${quota} got no decision; ${TEXTS[outcome].during} until the cluster decides again`)
+      this.#deps.warn(
+        `the rate limit ${quota} got no decision; ${TEXTS[outcome].during} until the cluster decides again`,
+      )
   }
 
   /** Requests show neither when the outage began nor when it ended, so only the period that the counts cover is given. */

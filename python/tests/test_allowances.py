@@ -162,8 +162,9 @@ class SettingsAndReadsTest(AllowanceCase):
 
 class ExactnessTest(AllowanceCase):
     def test_a_lost_response_is_retried_and_charged_once(self):
-        for lost in (None, problem(504, "OUTCOME_UNKNOWN")):
-            stub = self.proxy({1: lost, 3: lost, 4: lost, 6: lost})
+        # A resend that needs a backoff follows a peek, unless the quota is known to be counted.
+        for lost, numbers in ((None, (1, 3, 4, 6)), (problem(504, "OUTCOME_UNKNOWN"), (1, 4, 5, 7))):
+            stub = self.proxy(dict.fromkeys(numbers, lost))
             client = self.connect(stub.url)
             self.assertTrue(client.quota(self.name).try_take(key="a"))
             self.assertTrue(client.quota(self.name).try_take(key="a"))
@@ -441,7 +442,7 @@ class MiddlewareTest(AllowanceCase):
         status, _, body = get(app)
         self.assertEqual((status, json.loads(body)["code"]), (503, "INTERNAL"))
 
-    def test_a_timeout_is_refunded_only_if_the_request_was_rejected(self):
+    def test_a_timeout_is_refunded_whether_or_not_the_request_passed(self):
         self.detect_no_stalls()
         self.let_attempts_time_out()
         now = [time.monotonic()]
@@ -452,7 +453,7 @@ class MiddlewareTest(AllowanceCase):
             now[0] += 1  # Only once the take has been sent.
             return b""
 
-        for setting, status, used in (("deny", 503, {}), ("allow", 200, {"203.0.113.7": 1})):
+        for setting, status in (("deny", 503), ("allow", 200)):
             stub = Stub(self, time_out)
             app = self.limit(stub.url, timeout=0.1, when_unavailable=setting)
             with mock.patch("time.monotonic", lambda: now[0]):
@@ -461,7 +462,7 @@ class MiddlewareTest(AllowanceCase):
             refunds = app._limiter._quota._transport.refunds
             stub.handle = lambda request: forward(self.member, request)
             until(lambda refunds=refunds: refunds._wakeup is None)
-            self.assertEqual(self.used(), used)
+            self.assertEqual(self.used(), {})
 
     def test_limit_reached_never_fails_open(self):
         self.detect_no_stalls()

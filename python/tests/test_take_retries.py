@@ -67,6 +67,7 @@ class TakeTest(Case):
         self.members, self.client = members, self.connect([f"http://{name}.invalid" for name in members], timeout=5)
         self.state, self.quota = self.client._transport.state, self.client.quota("q")
         self.client._transport.counted["q",] = False  # There is nothing to refund in the background.
+        self.state.connections.answered_at[self.state.connections.endpoints[0]] = self.now
 
     def sleep(self, seconds):
         self.now += max(seconds, 1e-6)
@@ -125,6 +126,11 @@ class TakeTest(Case):
         self.members["a"] = 0, DENIED
         self.assertEqual(self.request(timeout=0.25, quota="login"), (429, "QUOTA_EXCEEDED"))
         self.assertEqual(self.request(timeout=0.25), (503, "NO_QUORUM"))
+
+    def test_only_the_first_contact_has_a_second_timeout_for_the_member_to_accept_it(self):
+        self.start(a=(0.4, DENIED))
+        self.state.connections.answered_at = dict.fromkeys(self.state.connections.endpoints, -math.inf)
+        self.assertEqual([self.request(timeout=0.25)[0] for _ in range(2)], [429, 503])
 
     def test_a_direct_take_keeps_its_timeout_behind_a_backlog(self):
         self.start(a=(math.inf, None))

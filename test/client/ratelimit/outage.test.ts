@@ -199,7 +199,7 @@ t.test('the breaker is open only for middleware that fails open, after its own t
   t.match(await get({ whenUnavailable: 'deny' }), { status: 503, tookMs: 250 })
   t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 2_000 })
   t.match(await get({ timeout: '2s' }), { status: 200, tookMs: 0 })
-  t.match(world.warnings, [/^the rate limit api got no decision; requests pass unchecked/])
+  t.match(world.warnings, [/^the rate limit api got no decision; requests pass unchecked/, /requests get 503/])
   await world.time.advance(610_000)
   const { dials } = world
   await world.time.advance(10_000)
@@ -433,7 +433,8 @@ t.test('a take that timed out is refunded once its quota shows a new allowance',
   const { cluster, client, get } = await real(t, 1, spec)
   await get({ key })
   await cluster.until(cluster.client().setQuota('api', { ...spec, allowances: ['10/month'] }))
-  await cluster.until(client.admit('api', 'late', 1, { timeout: 1 }).catch(() => {}))
+  pause(cluster, cluster.leader, 400)
+  t.equal((await get({ key: () => 'late' })).status, 503)
   await cluster.advance(1_000)
   const used = async () => (await cluster.until(client.listUsage('api'))).usage.find(({ key }) => key === 'late')?.used
   t.equal(await used(), 1)

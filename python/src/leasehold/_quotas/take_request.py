@@ -87,11 +87,18 @@ class TakeRequest:
             call.connect_timeout = _ATTEMPT_TIMEOUT_MAX
             if call.current_headers is None:  # A session does not carry those.
                 call.operation = self._operation
-            if (first := self._first) is None:
-                reply = await self._transport.send(call, timeout)
-            else:
-                self._first = None
-                reply = await send_first(self._transport, call, timeout, False, first)
+            try:
+                if (first := self._first) is None:
+                    reply = await self._transport.send(call, timeout)
+                else:
+                    self._first = None
+                    reply = await send_first(self._transport, call, timeout, False, first)
+            except LeaseholdError as error:
+                has_failed_fast = call.fails_fast and call.maybe_executed and error.retryable
+                if not (has_failed_fast and await self._proves_counted(until)):
+                    raise
+                timeout = max(0.001, until - time.monotonic())
+                continue
             # STALE is about an earlier attempt, which a member has kept between two polls.
             if not self._drops_estimate(reply) and (reply.code != "STALE" or time.monotonic() >= until):
                 admission = self._decide(reply)
@@ -131,7 +138,7 @@ class TakeRequest:
         call = Call("POST", self._path, body, headers, ("taken",))
         call.attempts, call.maybe_executed, call.separate_handshake = last.attempts, last.maybe_executed, True
         call.observer, call.current_headers, call.patience = self._observer, self._current_headers, self._patience
-        call.quota, self._call = self._names[0], call
+        call.quota, self._call = self._names[0] if self._names else "", call
         return call
 
     def _drops_estimate(self, reply: Reply) -> bool:
@@ -167,14 +174,25 @@ class TakeRequest:
         elif (setting := "allow" if how == "unavailable" else reply.body.get("whenUnavailable")) is not None:
             policies.saw_take(name, setting == "allow", may_be_mapped=take.key is not None and how != "key")
 
-    async def _counts(self) -> bool:
+    async def _proves_counted(self, until: float) -> bool:
+        """A counted take is retried until its timeout, also if it is the client's first."""
+
+        def send(call: Call) -> Awaitable[Reply]:
+            return self._transport.send(replace(call, repeatable=False), until - time.monotonic())
+
+        try:
+            return time.monotonic() < until and await self._counts(send)
+        except LeaseholdError:
+            return False
+
+    async def _counts(self, send: Callable[[Call], Awaitable[Reply]]) -> bool:
         """Whether the cluster counts this take. A peek needs no other permission than the take."""
         if (counted := self._transport.counted.get(self._names)) is not None:
             return counted
         for name, take in self._items:
             if take.key is not None:
                 call = Call("POST", _take_path(name), {**_fields(take), "peek": True}, expect=("taken",))
-                reply = await _send_once(self._transport, call)
+                reply = await send(call)
                 if reply.code in (None, "QUOTA_EXCEEDED") and _is_counted(admission_of(reply)):
                     self._remember(True)
                     return True
@@ -183,7 +201,7 @@ class TakeRequest:
     async def _undo(self) -> None:
         """One more attempt settles the outcome: either it is denied, or the take has been charged exactly once."""
         if self._admission is None:
-            if not await self._counts():
+            if not await self._counts(partial(_send_once, self._transport)):
                 return
             reply = await _send_once(self._transport, self._prepare())
             if self._drops_estimate(reply):

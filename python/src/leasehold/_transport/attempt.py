@@ -133,6 +133,9 @@ async def _connect(sending: Sending, endpoint: Endpoint, attempt_timeout: float)
     took = runtime.now() - started
     connections.connect_timeout = min(CONNECT_TIMEOUT_MAX, 2 * took)
     if sending.call.separate_handshake and not sending.connected:
-        sending.deadline += took  # With sparse traffic, no connection lasts from one call to the next.
+        # The kernel completes a TCP handshake, and a member that has just started may accept the connection much later.
+        is_first_contact = max(connections.answered_at.values()) == -math.inf
+        # With sparse traffic, no connection lasts from one call to the next.
+        sending.deadline += max(took, sending.call.patience if is_first_contact else 0.0)
     sending.connected = True
     return sending.connection

@@ -92,6 +92,6 @@ class CircuitBreakers:
             self.of(quota).replied(now, is_decision)
 
     def backlog_moved_at(self, quota: str, sent_at: float) -> float:
-        """The last decision that a take may have been behind: of its own quota, or of a take that was sent before it."""
+        """The last decision that a take may have been behind: of its own quota, or of a take sent before it."""
         other_sent_at, decided_at = self._last_decision
         return decided_at if other_sent_at <= sent_at else self.of(quota).decided_at

@@ -137,7 +137,8 @@ async def _retry(sending: Sending, cleanup: bool) -> Reply:
         delay = hint = 0.0
         if error.code not in _FAILOVER or connections.endpoints[0] in failed:
             stopped = error.code == "SHUTTING_DOWN" or sending.was_cut
-            if stopped and redials < _REDIALS_MAX:
+            is_lost = call.fails_fast and call.maybe_executed and error.code == "UNREACHABLE"
+            if (stopped or is_lost) and redials < _REDIALS_MAX:
                 redials += 1
             else:
                 backoffs += 1
