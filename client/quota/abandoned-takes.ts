@@ -4,6 +4,7 @@
  */
 
 import { encodeRequest, OK, OP, QUOTA_OPS, TAKE, type TakeRequest } from '@leasehold/protocol'
+import type { LeaseholdError } from '../errors.js'
 import { CallbackCall } from '../rpc/call.js'
 import type { Timer } from '../time/clocks.js'
 import { NO_CONTEXT } from '../util/context.js'
@@ -158,7 +159,11 @@ export class AbandonedTakes {
     const { mode, items } = call.take
     this.#lookups++
     this.#deps.calls.submit(call, untilMs)
-    const admission = await call.result.catch(() => null)
+    const admission = await call.result.catch(({ code }: LeaseholdError) => {
+      if (code === 'CLOSED' && items.some(({ quota }) => this.isCounted(quota)))
+        this.#warn(call, 'the client was closed')
+      return null
+    })
     if (admission === null && this.#deps.clocks.monotonicMs() >= untilMs) this.#warn(call, TOO_LATE)
     if (admission?.admitted && admission.takenAtMs !== undefined) {
       const { taken, takenAtMs } = admission

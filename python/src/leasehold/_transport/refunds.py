@@ -37,6 +37,8 @@ class Refunds:
         self._wakeup: Wakeup | None = None
         """Set while the thread runs."""
         self._flushed_at = math.inf
+        self._running = ""
+        """The quotas of the job that the thread took last."""
 
     @property
     def busy(self) -> bool:
@@ -83,6 +85,10 @@ class Refunds:
     def flush_at_exit(self) -> None:
         if self._pid == os.getpid():
             run(self.flush(Runtime()))
+            with lock():
+                unfinished = {self._running, *(what for _, what, _ in self._jobs)} if self.busy else set()
+            for what in sorted(unfinished - {""}):
+                _warn(what, "the process is exiting")
 
     def _work(self, wakeup: Wakeup) -> None:
         pause, last_tries = _PAUSE_MIN, self._members
@@ -95,6 +101,7 @@ class Refunds:
                     self._wakeup = None
                     return
                 added, what, job = self._jobs.popleft()
+                self._running = what
             flushing = self._flushed_at < math.inf
             until = min(added + _AGE_MAX, max(added, self._flushed_at) + _FLUSH_MAX)
             try:
