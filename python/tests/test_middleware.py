@@ -228,6 +228,12 @@ class OutageTest(MiddlewareCase):
             stub.handle = down
             self.assertEqual([get(app)[0] for _ in range(4)], [status] * 4)
 
+    def test_a_take_that_fails_open_is_not_followed_by_a_read(self):
+        admitted = {"taken": 1, "remaining": 0, "limit": 2, "resetMs": 0, "how": "unavailable"}
+        stub = Stub(self, lambda _: response(200, admitted))
+        self.assertEqual(get(self.limit(url=stub.url))[0], 200)
+        self.assertEqual(len(stub.requests), 1)
+
     def test_a_rejected_read_keeps_the_last_setting(self):
         self.define(self.name, whenUnavailable="allow")
         stub = Stub(self, lambda request: forward(self.member, request))
@@ -350,16 +356,6 @@ class RestartTest(MiddlewareCase):
                     replies += script
                     self.assertEqual((get(app)[0], replies), (200, []), (kind, endpoints, script))
         sleep.assert_not_called()
-
-    def test_a_repeated_take_charges_an_allowance_once(self):
-        self.define(self.name, allowances=[{"tokens": 100, "per": "month"}])
-
-        def handle(request):
-            reply = forward(self.member, request)
-            return reply if len(stub.requests) > 1 else None
-
-        stub = Stub(self, handle)
-        self.assertIn(':month";r=99;', get(self.limit(url=stub.url, when_unavailable="deny"))[1]["ratelimit"])
 
 
 class HeaderTest(MiddlewareCase):

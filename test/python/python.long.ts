@@ -63,7 +63,7 @@ await t.test('ruff', { skip }, async (t) => {
     'pyproject.toml',
     '.',
     join(ROOT, 'test', 'python'),
-    join(ROOT, 'test', 'system', 'conformance', 'leases'),
+    join(ROOT, 'test', 'system', 'conformance'),
   ]
   await run(t, ['ruff', 'check', ...files])
   await run(t, ['ruff', 'format', '--check', ...files])

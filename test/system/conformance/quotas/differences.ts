@@ -1,0 +1,136 @@
+/** How rates and allowances differ between entry points, because released programs depend on it. */
+import type { Difference, Result } from '../harness/scenario.js'
+import { CLIENTS, GATEWAYS, NODE_ADAPTERS, PYTHON_ADAPTERS } from './entry-points.js'
+import { FEATURES, forEach, KINDS, type Kind } from './limited-api.js'
+
+type Results = Difference['results']
+
+/** The results of the scenarios that each feature has under each of these names. */
+const inEachFeature = (names: readonly string[], result: (kinds: readonly Kind[]) => Result): Results =>
+  Object.fromEntries(
+    FEATURES.flatMap((feature) => names.map((name) => [`${feature}: ${name}`, result(KINDS[feature])])),
+  )
+
+const NO_MEMBER = ['a restart', 'a freeze of all members']
+const NO_BODIES = { bodies: {} }
+
+export const quotaDifferences: readonly Difference[] = [
+  {
+    situation: 'A take gets no decision in time',
+    usually: "Responds with 503, or passes if the quota's `whenUnavailable` is `allow`, and logs a warning",
+    entryPoints: CLIENTS,
+    instead: 'The call throws, and logs nothing. It passes only if a member responds and applies `allow`',
+    results: {
+      ...inEachFeature(
+        [...NO_MEMBER, 'a lost quorum'].map((outage) => `fails closed in ${outage}`),
+        () => ({ logged: [] }),
+      ),
+      ...inEachFeature(
+        NO_MEMBER.map((outage) => `fails open in ${outage}`),
+        (kinds) => ({ status: forEach(kinds, 503), logged: [] }),
+      ),
+      ...inEachFeature(['fails open in a lost quorum'], () => ({ logged: [] })),
+    },
+  },
+  {
+    situation: 'No member is reachable, and a `take` from a shared quota that fails open runs out of time',
+    usually: 'It throws',
+    entryPoints: ['node'],
+    instead: 'It is admitted',
+    results: { 'rate: a wait ends in a restart, and the quota fails open': { sharedRate: 200 } },
+  },
+  {
+    situation: 'No member is reachable, and many takes without a wait are in flight',
+    usually: 'Each is retried until its timeout',
+    entryPoints: ['python', 'pythonAsync'],
+    instead: "They raise early, once the client's retry budget is spent. Use `take` with `wait`",
+    results: { 'allowance: many takes without a wait meet a restart': { areAllServed: false } },
+  },
+  {
+    situation: "No member is reachable, a shared quota fails open, and the limit's own `whenUnavailable` is `deny`",
+    usually: 'Responds with 503',
+    entryPoints: NODE_ADAPTERS,
+    instead: 'The request passes',
+    results: {
+      'rate: the option whenUnavailable denies in a restart, although the quota fails open': { sharedRate: 200 },
+    },
+  },
+  {
+    situation: 'A limit fails closed, and an outage has lasted longer than its timeout',
+    usually: 'Each request waits for its timeout',
+    entryPoints: PYTHON_ADAPTERS,
+    instead: 'Most get 503 at once, which keeps workers free',
+    results: { 'rate: with whenUnavailable deny, requests arrive late in a freeze of all members': { waits: false } },
+  },
+  {
+    situation:
+      "The cluster rejects the credential or is overloaded, and the per-key quota's `whenUnavailable` is `allow`",
+    usually: 'Responds with 503',
+    entryPoints: PYTHON_ADAPTERS,
+    instead: 'The request passes, if the client has `quota:read`',
+    results: { 'rate: the cluster starts to require a credential, and the quota fails open': { status: 200 } },
+  },
+  {
+    situation: 'A limit that fails closed gets no decision',
+    usually: 'Responds with 503',
+    entryPoints: ['envoy'],
+    instead: 'Responds with 429 and `Leasehold-Error: NO_QUORUM`, because Envoy may admit a request after an error',
+    results: inEachFeature(['fails closed in a lost quorum'], (kinds) => ({ status: forEach(kinds, 429) })),
+  },
+  {
+    situation: 'A request names a plan that the quota does not have',
+    usually: "The quota's own limits apply, with a warning",
+    entryPoints: [...CLIENTS, 'check'],
+    instead: 'It fails with `INVALID_ARGUMENT`',
+    results: { 'allowance: a request names a plan that was removed': { after: 500, billed: 0, logged: Array } },
+  },
+  {
+    situation: 'A request is denied',
+    usually: 'The 429 has a problem document',
+    entryPoints: GATEWAYS,
+    instead: 'It has only headers',
+    results: {
+      'rate: the responses': NO_BODIES,
+      'allowance: the responses, and a denied request is not billed': NO_BODIES,
+    },
+  },
+  {
+    situation: 'A request takes from a shared quota',
+    usually: 'Only a 429 has a `RateLimit` header',
+    entryPoints: GATEWAYS,
+    instead: 'Every response has `RateLimit` and `RateLimit-Policy`',
+    results: {
+      'rate: the responses': {
+        sharedServed: {
+          status: 200,
+          headers: /^ratelimit: "sharedRate";r=\d+;t=N\nratelimit-policy: .*;q=100;w=86400$/,
+        },
+        sharedDenied: {
+          status: 429,
+          headers: /^ratelimit: "sharedRate";r=\d+;t=N\nratelimit-policy: .*\nretry-after: N$/,
+        },
+      },
+    },
+  },
+  {
+    situation: 'A caller disconnects while its request waits for tokens',
+    usually: 'The wait ends, and nothing is charged',
+    entryPoints: ['wsgi', 'flask', 'django', 'fastapi'],
+    instead: 'The request keeps waiting, and is charged',
+    results: { 'rate: a caller disconnects while its request waits for tokens': { isCharged: true } },
+  },
+  {
+    situation: "A handler throws its framework's exception for a status, such as 403",
+    usually: 'The response has `RateLimit` headers, and `count` judges its status',
+    entryPoints: ['fetch', 'django'],
+    instead: 'The response has no such headers, and the request counts. Hono is not affected',
+    results: { "allowance: a framework's own exception is judged by its status": { hasHeaders: false, billed: 1 } },
+  },
+  {
+    situation: 'A handler throws any other exception, and `refund500` is set',
+    usually: '`count` judges it as a 500',
+    entryPoints: ['django'],
+    instead: 'The request counts',
+    results: { 'allowance: refund500 refunds a handler that throws': { threw: { status: 500, billed: 1 } } },
+  },
+]

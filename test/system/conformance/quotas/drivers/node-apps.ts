@@ -1,0 +1,137 @@
+/** An application for each Node.js entry point, with one limit in front of one handler. */
+import { once } from 'node:events'
+import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import { createRequire } from 'node:module'
+import type { AddressInfo } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { type Client, LeaseholdError } from '@leasehold/client'
+import { type RequestLike, rateLimitFetch, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
+import type { Limit, Request as Planned, Reply } from './driver.js'
+
+/** Resolves with the response's status. */
+export type Handler = (request: Planned) => Promise<number>
+type App = (client: Client, limit: Limit, handle: Handler) => Promise<(request: Planned) => Promise<Reply>>
+type Failure = { readonly code?: string; readonly statusCode?: number }
+type Next = (error?: Error) => void
+
+/** The header in which an application gets the scenario's request. */
+const HEADER = 'x-request'
+const fromNode = ({ headers }: RequestLike): Planned => JSON.parse(headers[HEADER] as string)
+const fromFetch = ({ headers }: Request): Planned => JSON.parse(headers.get(HEADER)!)
+
+const signalOf = ({ disconnectsAfterMs: ms }: Planned) => (ms === undefined ? {} : { signal: AbortSignal.timeout(ms) })
+
+const replyTo = ({ code, statusCode = 500 }: Failure): Reply => ({
+  status: statusCode,
+  headers: code === undefined ? {} : { 'x-error': code },
+  body: '',
+})
+
+function optionsOf<In>(limit: Limit, read: (request: In) => Planned) {
+  const { timeoutMs, waitMs, whenUnavailable, whenMissing, withoutKey, count, refund500 } = limit
+  const keyed = { key: (request: In) => read(request).key, plan: (request: In) => read(request).plan }
+  return {
+    ...{ timeout: timeoutMs, wait: waitMs, whenUnavailable, whenMissing, withoutKey, count, refund500 },
+    ...(!limit.shared && keyed),
+    cost: (request: In) => read(request).cost ?? 1,
+  }
+}
+
+async function overHttp(server: Server): ReturnType<App> {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const { port } = server.address() as AddressInfo
+  return async (request) => {
+    const headers = { [HEADER]: JSON.stringify(request) }
+    const sent = get({ host: '127.0.0.1', port, agent: false, headers, ...signalOf(request) })
+    return once(sent, 'response').then(async ([response]) => {
+      const { statusCode, headers } = response as IncomingMessage
+      return { status: statusCode!, headers: headers as Reply['headers'], body: await text(response) }
+    }, replyTo)
+  }
+}
+
+const node: App = async (client, { quota, timeoutMs: timeout, waitMs, count }, handle) => {
+  async function serve(request: Planned): Promise<number> {
+    const { key, plan, cost = 1, actualCost = cost } = request
+    if (count !== undefined) {
+      const reservation = await client.quota(quota).reserve(cost, { key: key!, plan, timeout })
+      const status = await handle(request)
+      await reservation.settle(count.includes(status) ? actualCost : 0, { timeout })
+      return status
+    }
+    if (waitMs !== undefined) await client.quota(quota).take(cost, { key, plan, timeout: waitMs })
+    else if (!(await client.admit(quota, key, cost, { plan, timeout })).admitted) return 429
+    return handle(request)
+  }
+  function statusOf(error: unknown): number {
+    if (!(error instanceof LeaseholdError)) return 500
+    if (error.code === 'QUOTA_EXCEEDED') return 429
+    return error.retryable || error.code === 'CLOSED' ? 503 : 500
+  }
+  return (request) =>
+    serve(request).then(
+      (status) => ({ status, headers: {}, body: 'hello' }),
+      (error: Failure) => replyTo({ code: error.code!, statusCode: statusOf(error) }),
+    )
+}
+
+const express: App = async (client, limit, handle) => {
+  // The Express that NestJS brings, which has no type declarations.
+  const app = createRequire(import.meta.url)('express')()
+  const limited = rateLimitMiddleware(client, limit.quota, optionsOf(limit, fromNode))
+  app.use((_request: unknown, response: ServerResponse, next: Next) => {
+    for (const [name, value] of Object.entries(limit.earlierHeaders ?? {})) response.setHeader(name, value)
+    next()
+  })
+  app.use(limit.twice ? [limited, limited] : limited)
+  app.get('/', async (request: IncomingMessage, response: ServerResponse) => {
+    response.writeHead(await handle(fromNode(request))).end('hello')
+  })
+  app.use((error: Failure, _request: unknown, response: ServerResponse, _next: Next) => {
+    const { status, headers } = replyTo(error)
+    response.writeHead(status, headers).end()
+  })
+  return overHttp(createServer(app))
+}
+
+const fastify: App = async (client, limit, handle) => {
+  const app = (await import('fastify')).fastify()
+  const limited = rateLimitHook(client, limit.quota, optionsOf(limit, fromNode))
+  app.addHook('onRequest', async (_request, reply) => void reply.headers(limit.earlierHeaders ?? {}))
+  app.addHook('onRequest', limited)
+  if (limit.twice) app.addHook('preHandler', limited)
+  app.get('/', async (request, reply) => reply.code(await handle(fromNode(request))).send('hello'))
+  app.setErrorHandler((error: Failure, _request, reply) => {
+    const { status, headers } = replyTo(error)
+    return reply.code(status).headers(headers).send()
+  })
+  await app.ready()
+  return overHttp(app.server)
+}
+
+/** A wrapped handler, as in Next.js. That has no earlier middleware, so Hono stands in where a scenario needs some. */
+const fetch: App = async (client, limit, handle) => {
+  const limited = rateLimitFetch(client, limit.quota, optionsOf(limit, fromFetch))
+  const handler = async (request: Request) => new Response('hello', { status: await handle(fromFetch(request)) })
+  let respond: (request: Request) => Response | Promise<Response> = limited(limit.twice ? limited(handler) : handler)
+  if (limit.earlierHeaders !== undefined) {
+    const app = new (await import('hono')).Hono()
+    app.use((context, next) => {
+      for (const [name, value] of Object.entries(limit.earlierHeaders!)) context.header(name, value)
+      return next()
+    })
+    respond = app.use(limited.hono).get('/', (context) => context.text('hello')).fetch
+  }
+  return async (request) => {
+    try {
+      const response = await respond(
+        new Request('http://localhost/', { headers: { [HEADER]: JSON.stringify(request) }, ...signalOf(request) }),
+      )
+      return { status: response.status, headers: Object.fromEntries(response.headers), body: await response.text() }
+    } catch (error) {
+      return replyTo(error as Failure)
+    }
+  }
+}
+
+export const APPS = { node, express, fastify, fetch }

@@ -1,0 +1,268 @@
+"""An application for each Python entry point, with one limit in front of one handler.
+
+Each function returns another, which takes a request of `driver.ts` and returns its reply.
+"""
+
+import asyncio
+import io
+import json
+import logging
+import sys
+from http import HTTPStatus
+
+from leasehold import LeaseholdError, QuotaExceededError
+from leasehold.middleware import ASGIRateLimit, WSGIRateLimit
+
+HEADER = "x-request"
+"""The header in which an application gets the scenario's request."""
+OPTION_NAMES = {
+    "whenUnavailable": "when_unavailable",
+    "whenMissing": "when_missing",
+    "withoutKey": "without_key",
+    "count": "count",
+    "refund500": "refund_500",
+}
+
+urlpatterns = []  # Django's.
+
+
+class HandlerError(Exception):
+    code = "HANDLER"
+
+
+def read(request):
+    return json.loads(request.headers[HEADER])
+
+
+def options_of(limit):
+    options = {python: limit[name] for name, python in OPTION_NAMES.items() if name in limit}
+    options.update(timeout=limit["timeoutMs"] / 1000, wait=limit.get("waitMs", 0) / 1000)
+    options.update(key=None, cost=lambda request: read(request).get("cost", 1))
+    if not limit.get("shared"):
+        options.update(key=lambda request: read(request).get("key"), plan=lambda request: read(request).get("plan"))
+    return options
+
+
+def mounts(limit):
+    return range(2 if limit.get("twice") else 1)
+
+
+def reply(status, headers=(), body=b"hello"):
+    joined = {}
+    for name, value in headers:
+        joined.setdefault(name.lower(), []).append(value)
+    headers = {name: ", ".join(values) for name, values in joined.items()}
+    return {"status": status, "headers": headers, "body": body.decode()}
+
+
+def reply_to(error):
+    status = 500
+    if isinstance(error, QuotaExceededError):
+        status = 429
+    elif isinstance(error, LeaseholdError) and (error.retryable or error.code == "CLOSED"):
+        status = 503
+    return reply(status, [("x-error", error.code)], b"")
+
+
+def python(client_with, limit, handle):
+    quota = client_with(limit["timeoutMs"] / 1000).quota(limit["quota"])
+
+    def serve(request):
+        cost, bucket = request.get("cost", 1), {"key": request.get("key"), "plan": request.get("plan")}
+        try:
+            if "count" in limit:
+                reservation = quota.reserve(cost, **bucket)
+                status = handle(request)
+                reservation.settle(request.get("actualCost", cost) if status in limit["count"] else 0)
+                return reply(status)
+            if "waitMs" in limit:
+                quota.take(cost, **bucket, wait=limit["waitMs"] / 1000)
+            elif not quota.try_take(cost, **bucket):
+                return reply(429)
+            return reply(handle(request))
+        except (LeaseholdError, HandlerError) as error:
+            return reply_to(error)
+
+    return serve
+
+
+def python_async(client_with, limit, handle):
+    quota = client_with(limit["timeoutMs"] / 1000).quota(limit["quota"])
+
+    async def serve(request):
+        cost, bucket = request.get("cost", 1), {"key": request.get("key"), "plan": request.get("plan")}
+        try:
+            if "count" in limit:
+                reservation = await quota.reserve(cost, **bucket)
+                status = await handle(request)
+                await reservation.settle(request.get("actualCost", cost) if status in limit["count"] else 0)
+                return reply(status)
+            if "waitMs" in limit:
+                await quota.take(cost, **bucket, wait=limit["waitMs"] / 1000)
+            elif not await quota.try_take(cost, **bucket):
+                return reply(429)
+            return reply(await handle(request))
+        except (LeaseholdError, HandlerError) as error:
+            return reply_to(error)
+
+    return serve
+
+
+def over_wsgi(app, path="/"):
+    def serve(request):
+        environ = {"REQUEST_METHOD": "GET", "PATH_INFO": path, "HTTP_X_REQUEST": json.dumps(request)}
+        environ.update(SERVER_NAME="localhost", SERVER_PORT="80", REMOTE_ADDR="127.0.0.1")
+        environ.update({"wsgi.input": io.BytesIO(), "wsgi.errors": sys.stderr, "wsgi.url_scheme": "http"})
+        started = []
+        try:
+            chunks = app(environ, lambda *arguments: started.extend(arguments))
+        except (LeaseholdError, HandlerError) as error:
+            return reply(500, [("x-error", error.code)], b"")
+        body = b"".join(chunks)
+        if hasattr(chunks, "close"):
+            chunks.close()
+        return reply(int(started[0][:3]), started[1], body)
+
+    return serve
+
+
+def over_asgi(app):
+    async def serve(request):
+        scope = {"type": "http", "method": "GET", "path": "/", "query_string": b"", "client": ("127.0.0.1", 1)}
+        received, sent = asyncio.Queue(), asyncio.Queue()
+        received.put_nowait({"type": "http.request"})
+        if delay_ms := request.get("disconnectsAfterMs"):
+            asyncio.get_running_loop().call_later(delay_ms / 1000, received.put_nowait, {"type": "http.disconnect"})
+        try:
+            await app({**scope, "headers": [(HEADER.encode(), json.dumps(request).encode())]}, received.get, sent.put)
+        except (LeaseholdError, HandlerError) as error:
+            return reply(500, [("x-error", error.code)], b"")
+        start, *parts = (sent.get_nowait() for _ in range(sent.qsize()))
+        headers = [(name.decode(), value.decode()) for name, value in start["headers"]]
+        return reply(start["status"], headers, b"".join(part.get("body", b"") for part in parts))
+
+    return serve
+
+
+def wsgi(client_with, limit, handle):
+    def app(environ, start_response):
+        status = handle(json.loads(environ["HTTP_X_REQUEST"]))
+        start_response(f"{status} {HTTPStatus(status).phrase}", [])
+        return [b"hello"]
+
+    def earlier(environ, start_response):
+        added = limit.get("earlierHeaders", {}).items()
+        return limited(environ, lambda status, headers, *rest: start_response(status, [*added, *headers], *rest))
+
+    limited = app
+    for _ in mounts(limit):
+        limited = WSGIRateLimit(limited, client_with().quota(limit["quota"]), **options_of(limit))
+    return over_wsgi(earlier)
+
+
+def asgi(client_with, limit, handle):
+    async def app(scope, receive, send):
+        status = await handle(json.loads(dict(scope["headers"])[HEADER.encode()]))
+        await send({"type": "http.response.start", "status": status, "headers": []})
+        await send({"type": "http.response.body", "body": b"hello"})
+
+    async def earlier(scope, receive, send):
+        added = [(name.encode(), value.encode()) for name, value in limit.get("earlierHeaders", {}).items()]
+        await limited(scope, receive, lambda sent: send({**sent, "headers": [*added, *sent.get("headers", ())]}))
+
+    limited = app
+    for _ in mounts(limit):
+        limited = ASGIRateLimit(limited, client_with().quota(limit["quota"]), **options_of(limit))
+    return over_asgi(earlier)
+
+
+def flask(client_with, limit, handle):
+    from flask import Flask, abort, after_this_request, request
+
+    from leasehold.middleware.flask import rate_limit
+
+    app, limited = Flask(__name__), rate_limit(client_with().quota(limit["quota"]), **options_of(limit))
+    app.logger.disabled = True
+
+    def view():
+        if read(request).get("handler") == "forbids":
+            abort(403)
+        return "hello", handle(read(request))
+
+    @app.before_request
+    def earlier():
+        after_this_request(lambda response: response.headers.extend(limit.get("earlierHeaders", {})) or response)
+
+    app.add_url_rule("/", view_func=limited(limited(view) if limit.get("twice") else view))
+    app.register_error_handler(500, lambda error: ("", 500, {"x-error": error.original_exception.code}))
+    return over_wsgi(app)
+
+
+def handler500(request):
+    from django.http import HttpResponse
+
+    return HttpResponse(status=500, headers={"x-error": sys.exc_info()[1].code})
+
+
+def django(client_with, limit, handle):
+    from django.conf import settings
+    from django.core.exceptions import PermissionDenied
+    from django.core.wsgi import get_wsgi_application
+    from django.http import HttpResponse
+    from django.urls import path
+
+    from leasehold.middleware.django import rate_limit
+
+    if not settings.configured:
+        settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["localhost"], LOGGING_CONFIG=None, USE_I18N=False)
+        logging.getLogger("django").addHandler(logging.NullHandler())
+    limited = rate_limit(client_with().quota(limit["quota"]), **options_of(limit))
+
+    def view(request):
+        if read(request).get("handler") == "forbids":
+            raise PermissionDenied
+        return HttpResponse("hello", status=handle(read(request)))
+
+    def earlier(request):
+        response = limited(limited(view) if limit.get("twice") else view)(request)
+        for name, value in limit.get("earlierHeaders", {}).items():
+            response.headers[name] = value
+        return response
+
+    urlpatterns.append(path(name := str(len(urlpatterns)), earlier))
+    return over_wsgi(get_wsgi_application(), f"/{name}")
+
+
+def fastapi(client_with, limit, handle):
+    from fastapi import Depends, FastAPI, HTTPException, Request, Response
+
+    from leasehold.middleware.fastapi import enable_rate_limits, rate_limit
+
+    app = FastAPI()
+    enable_rate_limits(app)
+
+    async def earlier(response: Response):
+        """Like a database session, it treats any exception but FastAPI's own as a failure."""
+        response.headers.update(limit.get("earlierHeaders", {}))
+        try:
+            yield
+        except HTTPException:
+            raise
+        except Exception as error:
+            raise HTTPException(500, headers={"x-error": getattr(error, "code", type(error).__name__)}) from error
+
+    # FastAPI calls one dependency only once for each request.
+    limits = [Depends(rate_limit(client_with().quota(limit["quota"]), **options_of(limit))) for _ in mounts(limit)]
+
+    @app.get("/", dependencies=[Depends(earlier), *limits])
+    async def view(request: Request, response: Response):
+        if read(request).get("handler") == "forbids":
+            raise HTTPException(403)
+        response.status_code = await handle(read(request))
+        return "hello"
+
+    return over_asgi(app)
+
+
+BLOCKING_APPS = {"python": python, "wsgi": wsgi, "flask": flask, "django": django}
+ASYNC_APPS = {"pythonAsync": python_async, "asgi": asgi, "fastapi": fastapi}

@@ -1,0 +1,67 @@
+/** A proxy between the client and the cluster reloads, and cuts a take or a refund that is in flight. */
+
+import { waitFor } from '../../../../support/until.js'
+import { chargedAtMostTwice, chargesOf, expectedCharges, soakIfRate } from '../charges.js'
+import { LIBRARIES } from '../entry-points.js'
+import { FEATURES, type Feature, KINDS, LimitedApi, type QuotaScenario } from '../limited-api.js'
+
+const beforeArrival = (feature: Feature): QuotaScenario => ({
+  name: `${feature}: a take that is cut before it arrives is sent again`,
+  feature,
+  event: 'proxyReload',
+  moment: 'start',
+  entryPoints: LIBRARIES,
+  async run(driver, test) {
+    const api = await LimitedApi.start(driver, test, KINDS[feature][0])
+    test.proxy.hold('requests')
+    const status = api.status()
+    await waitFor('the proxy has the take', () => test.proxy.isHolding)
+    test.proxy.reload()
+    return { status: await status, charged: await chargesOf(api, 1) }
+  },
+  expected: { status: 200, charged: expectedCharges(feature) },
+})
+
+const afterDecision = (feature: Feature): QuotaScenario => ({
+  name: `${feature}: a take whose reply is cut is sent again`,
+  feature,
+  event: 'proxyReload',
+  moment: 'middle',
+  entryPoints: LIBRARIES,
+  async run(driver, test) {
+    const api = await LimitedApi.start(driver, test, KINDS[feature][0])
+    test.proxy.hold('replies')
+    const status = api.status()
+    await waitFor('the take is charged', async () => (await api.billed()) > 0)
+    test.proxy.reload()
+    return { status: await status, charged: await chargesOf(api, 1) }
+  },
+  expected: { status: 200, charged: expectedCharges(feature) },
+})
+
+const refund = (feature: Feature): QuotaScenario => ({
+  name: `${feature}: a refund whose reply is cut applies once`,
+  feature,
+  event: 'proxyReload',
+  moment: 'end',
+  entryPoints: LIBRARIES,
+  async run(driver, test) {
+    const api = await LimitedApi.start(driver, test, KINDS[feature][0], { limit: { count: [401] } })
+    await api.send({ status: 401 })
+    const status = api.status({ handler: 'hangs' })
+    await driver.hanging(1)
+    test.proxy.hold('replies')
+    driver.resumeHandlers()
+    await api.billedAfterRefunds(1)
+    test.proxy.reload()
+    const result = { status: await status }
+    await driver.stop()
+    return { ...result, billed: await api.billed() }
+  },
+  expected: { status: 200, billed: 1 },
+})
+
+export const lostReplyScenarios: readonly QuotaScenario[] = [
+  ...FEATURES.flatMap((feature) => [beforeArrival(feature), afterDecision(feature), soakIfRate(refund(feature))]),
+  chargedAtMostTwice(afterDecision('rate')),
+]

@@ -1,0 +1,48 @@
+/** The conformance suite of rates and allowances. */
+
+import { modulesMissing } from '../../../docs/tour/programs.js'
+import { pythonMissing } from '../../../python/python.js'
+import { NEEDS_PROTOS } from '../../../server/api/gateway/standard-client.js'
+import type { Suite } from '../harness/scenario.js'
+import { quotaDifferences } from './differences.js'
+import type { QuotaDriver } from './drivers/driver.js'
+import { askCheck, askEnvoyService, gatewayDriver } from './drivers/gateway-driver.js'
+import { programDriver } from './drivers/program-driver.js'
+import { NODE_ADAPTERS } from './entry-points.js'
+import { adapterScenarios } from './scenarios/adapters.js'
+import { burstScenarios } from './scenarios/bursts.js'
+import { handlerScenarios } from './scenarios/handlers.js'
+import { lostReplyScenarios } from './scenarios/lost-replies.js'
+import { outageScenarios } from './scenarios/outages.js'
+import { settingScenarios } from './scenarios/settings.js'
+import { shutdownScenarios } from './scenarios/shutdown.js'
+
+const IN_NODE: readonly string[] = ['node', ...NODE_ADAPTERS]
+const PYTHON_FRAMEWORKS: readonly string[] = ['flask', 'django', 'fastapi']
+
+export const quotaSuite: Suite<QuotaDriver> = {
+  scenarios: [
+    ...adapterScenarios,
+    ...handlerScenarios,
+    ...settingScenarios,
+    ...lostReplyScenarios,
+    ...shutdownScenarios,
+    ...burstScenarios,
+    ...outageScenarios,
+  ],
+  differences: quotaDifferences,
+  casesAtOnce: 64,
+  flags: ['--gateway-listen', '127.0.0.1:0'],
+
+  missing(entryPoint) {
+    if (entryPoint === 'envoy') return NEEDS_PROTOS.skip
+    if (entryPoint === 'check' || IN_NODE.includes(entryPoint)) return false
+    return PYTHON_FRAMEWORKS.includes(entryPoint) ? modulesMissing(entryPoint) : pythonMissing()
+  },
+
+  async startDriver(entryPoint, test) {
+    if (entryPoint === 'check') return gatewayDriver(askCheck, test)
+    if (entryPoint === 'envoy') return gatewayDriver(askEnvoyService, test)
+    return programDriver(IN_NODE.includes(entryPoint) ? 'node-program.js' : 'python_program.py', entryPoint, test)
+  },
+}
