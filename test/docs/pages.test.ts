@@ -64,7 +64,9 @@ t.test('the server logs every event that log-events.md lists', async (t) => {
     .map((path) => readFileSync(new URL(path, server), 'utf8'))
     .join('\n')
   // The start of each logging call, and event names that are chosen before the call.
-  const calls = source.match(/(?:\blog|\.warn|new ProgressLog)\(\s*[^{)]*|(?:const event =|began:) .*/g)!.join('\n')
+  const calls = source
+    .match(/(?:\blog|\blogFor|\.warn|new ProgressLog)\(\s*[^{)]*|(?:const event =|began:) .*/g)!
+    .join('\n')
   const firstCells = readFileSync(referencePath('log-events.md'), 'utf8').match(/^\| `[^|]*/gm)!
   const events = firstCells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map(([, event]) => event))
   t.ok(events.length >= 30, `${events.length} events`)

@@ -11,6 +11,7 @@ import { pino } from 'pino'
 import { jobMetrics } from '#server/api/http/observability/job-metrics.js'
 import { ServerTelemetry } from '#server/api/http/observability/telemetry.js'
 import { failingJob } from '../support/job-views.js'
+import { coverageRegions, differenceRegions } from '../system/conformance/tables.js'
 import { budgetTable } from './budgets.js'
 import { commandRegions, settingRegions } from './commands.js'
 import { fillRegions, type Regions, table, wrap } from './markdown.js'
@@ -77,10 +78,12 @@ export async function generatePages(): Promise<Page[]> {
   const pages: Record<string, Regions> = {
     'cli.md': commandRegions(),
     'configuration.md': settingRegions(),
+    'differences.md': differenceRegions(),
     'errors.md': errorRegions(),
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
     '../operations/deploy.md': { budgets: budgetTable() },
+    '../../test/system/conformance/README.md': coverageRegions(),
   }
   const reference = Object.entries(pages).map(([file, regions]) => {
     const path = referencePath(file)

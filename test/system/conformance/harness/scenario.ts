@@ -4,8 +4,8 @@ import type { Case } from './case.js'
 /** The ways into the product, with their names in the manual. */
 export const ENTRY_POINTS = {
   node: 'Node.js',
-  python: 'Python',
-  pythonAsync: 'Python asyncio',
+  python: "Python's `Client`",
+  pythonAsync: "Python's `AsyncClient`",
   run: '`leasehold run`',
   express: 'Express',
   fastify: 'Fastify',
