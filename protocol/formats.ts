@@ -11,7 +11,7 @@ export interface Formats {
 }
 
 /** The formats that this release supports. */
-export const FORMATS: Formats = { min: 1, max: 7 }
+export const FORMATS: Formats = { min: 1, max: 8 }
 
 /** Adds quotas. */
 export const QUOTA_FORMAT = 2
@@ -138,6 +138,9 @@ export const SETTING_HISTORY_FORMAT = 7
 
 /** Adds outcome records, and the windows of jobs with attempts. */
 export const OUTCOME_FORMAT = 7
+
+/** Keeps the last runs in outcome records, and a window whose record is deleted. Adds `retryDelayMs` and `daemon`. */
+export const RUNS_FORMAT = 8
 
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

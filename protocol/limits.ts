@@ -32,6 +32,9 @@ export const LIMITS = {
 
   // outcome records
   outcomeRecordsMax: 20_000,
+  /** How many runs of a job, or terms of a leader, a record keeps. */
+  recentRunsMax: 10,
+  retryDelayMsMax: HOUR_MS,
   /** How long a record outlasts its last change, or twice that after a failure. It covers a monthly job. */
   outcomeKeptMs: 35 * 24 * HOUR_MS,
   errorBytesMax: 128,

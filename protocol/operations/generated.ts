@@ -515,9 +515,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.replayed],
     toObject: (v) => ({ replayed: v[0] }),
   },
-  'state window retryInMs holder error message': {
-    toArray: (o) => [o.state, o.window, o.retryInMs, o.holder, o.error, o.message],
-    toObject: (v) => ({ state: v[0], window: v[1], retryInMs: v[2], holder: v[3], error: v[4], message: v[5] }),
+  'state window retryInMs holder error message overran': {
+    toArray: (o) => [o.state, o.window, o.retryInMs, o.holder, o.error, o.message, o.overran],
+    toObject: (v) => ({ state: v[0], window: v[1], retryInMs: v[2], holder: v[3], error: v[4], message: v[5], overran: v[6] }),
   },
   'subject': {
     toArray: (o) => [o.subject],

@@ -16,6 +16,7 @@ import {
   attemptFields,
   checkReport,
   checkStart,
+  daemonField,
   JOB_HELD_FIELD,
   RECORDED_FIELD,
   type RecordStart,
@@ -161,6 +162,7 @@ function checkAcquire(acquire: Acquiring): void {
   checkStart(acquire)
   if (acquire.attempts === undefined) {
     if ((acquire.atLeastMs ?? acquire.window) !== undefined) throw invalidArgument('atLeastMs and window need attempts')
+    if (acquire.retryDelayMs !== undefined) throw invalidArgument('retryDelayMs needs attempts')
   } else if (acquire.record !== 'job') throw invalidArgument('attempts needs record "job"')
   else if (mayWait(acquire) || acquire.lockDelayMs > 0 || (acquire.slots ?? 1) > 1)
     throw invalidArgument('attempts cannot be combined with a wait, a lock-delay or slots')
@@ -201,6 +203,7 @@ export const LEASE_OPS = {
         }),
         ...startFields(2),
         ...attemptFields(4),
+        ...daemonField(8),
       },
       reply: GRANTED,
       workClass: 'acquire',
@@ -215,7 +218,7 @@ export const LEASE_OPS = {
     {
       ...BY_HOLDER,
       number: 2,
-      fields: { ...BY_HOLDER.fields, ...startFields(1), ...reportFields(3) },
+      fields: { ...BY_HOLDER.fields, ...startFields(1), ...reportFields(3), ...daemonField(7) },
       reply: GRANTED,
       workClass: 'renew',
     },

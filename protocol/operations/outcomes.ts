@@ -1,6 +1,6 @@
 /** Outcome records: the fields with which lease operations start and update them, and the operations of their own. */
 import { nested, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
-import { OUTCOME_FORMAT } from '../formats.js'
+import { OUTCOME_FORMAT, RUNS_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkString } from '../validate/checks.js'
@@ -47,6 +47,24 @@ export const attemptFields = (tag: number) => ({
     tag: tag + 2,
     format: OUTCOME_FORMAT,
   }),
+  retryDelayMs: tagged(
+    integer(
+      1,
+      LIMITS.retryDelayMsMax,
+      'With attempts: the first backoff, which doubles up to 30x. The default is 1000',
+    ),
+    { tag: tag + 3, format: RUNS_FORMAT },
+  ),
+})
+
+/** The field that declares a job to be a daemon. Like the fields that start a record, a claim repeats it. */
+export const daemonField = (tag: number) => ({
+  daemon: tagged(flag('With record "job": it need not end, so it recovers from a failure by running for 5 minutes'), {
+    tag,
+    format: RUNS_FORMAT,
+    droppable: true,
+    absent: false,
+  }),
 })
 
 /** The fields that report outcomes, with tags from `tag`. The counts are totals, so a repeated report changes nothing. */
@@ -57,11 +75,12 @@ export const reportFields = (tag: number) => ({
   message: droppable(MESSAGE, tag + 3),
 })
 
-export type RecordStart = ValuesOf<ReturnType<typeof startFields>>
+export type RecordStart = ValuesOf<ReturnType<typeof startFields> & ReturnType<typeof daemonField>>
 export type AttemptOptions = ValuesOf<ReturnType<typeof attemptFields>>
 export type Report = ValuesOf<ReturnType<typeof reportFields>>
 
-export function checkStart({ record, expectEveryMs }: RecordStart): void {
+export function checkStart({ record, expectEveryMs, daemon }: RecordStart): void {
+  if (daemon === true && record !== 'job') throw invalidArgument('daemon needs record "job"')
   if (expectEveryMs !== undefined && record !== 'job') throw invalidArgument('expectEveryMs needs record "job"')
 }
 
@@ -97,6 +116,7 @@ export const JOB_HELD = reply({
   holder: nullable(NAME),
   error: nullable(ERROR),
   message: nullable(MESSAGE),
+  overran: optional(flag('Present if the window is still open although its atLeastMs has passed')),
 })
 
 export const RECORDED_FIELD = optional(nested(RECORDED))
@@ -143,7 +163,7 @@ export const OUTCOME_OPS = {
     growth: null,
     sessions: true,
   }),
-  /** Deletes the records of a job, a leader or a group. Its lease is not affected. */
+  /** Deletes the records of a job, a leader or a group. That never changes who may run. */
   jobDelete: command({
     number: 55,
     format: OUTCOME_FORMAT,

@@ -82,7 +82,7 @@ import type { StoredKeySet } from './issuer-key-sets.js'
 import { drainBacklog } from './leases/backlog-steps.js'
 import { type LeaseSearch, type SearchResult, searchLeases } from './leases/search.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
-import { type JobView, jobView, jobViews } from './outcomes/job-views.js'
+import { type JobView, jobView, jobViews, type RunView, runViews } from './outcomes/job-views.js'
 import { backoffReplyOf } from './outcomes/runs.js'
 import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
@@ -325,6 +325,11 @@ export class Machine {
   /** The job, leader or partition group with this name, or null if it has no record. `wallMs` is the reader's clock. */
   job(name: string, wallMs: number): JobView | null {
     return jobView(this.#state(), name, wallMs)
+  }
+
+  /** The last runs of a job, or terms of a leader, newest first. */
+  runs(name: string): RunView[] {
+    return runViews(this.#state(), name)
   }
 
   /** All jobs, leaders and partition groups whose names start with `prefix`, by name. */

@@ -12,6 +12,7 @@ export {
   type JobView,
   poolMapBytes,
   type Revocation,
+  type RunView,
   tokensBefore,
   tokensLeft,
   withKeptAllowances,

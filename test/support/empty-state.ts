@@ -23,6 +23,7 @@ export class EmptyState implements AppliedState {
   })
   job: AppliedState['job'] = () => null
   jobs: AppliedState['jobs'] = () => []
+  runs: AppliedState['runs'] = () => []
   backoff: AppliedState['backoff'] = () => ({ backoffMs: 0, failedToken: 0 })
   outcomeRecordCount = 0
   outcomeRecordsInUse = 0

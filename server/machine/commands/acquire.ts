@@ -25,6 +25,7 @@ function executeOnce(state: State, c: Acquire): Reply {
   // Omitting the default keeps the digests that earlier releases stored valid.
   if (slotsWanted(c) > 1) parameters.push(slotsWanted(c))
   if (c.attempts !== undefined) parameters.push(c.attempts, c.atLeastMs ?? 0, c.window ?? 0)
+  if (c.retryDelayMs !== undefined) parameters.push(c.retryDelayMs)
   const reply = once(state, c, digestOf(parameters), replay, execute)
   // A retry that resumes its place may have a renewed JWT, with other groups.
   if (reply.code === QUEUED) state.waiters.setGroups(state.waiters.get(WAITING.decode(reply.fields).waiter)!, c.groups)

@@ -27,7 +27,10 @@ export function attempt(state: State, c: Acquire, request: RequestRecord | null)
   const lease = leases.add(c.name, LEASE_STATE.held, state.nextToken(), time.nowMs + c.ttlMs, c)
   const window = opensWindow ? newWindow(state, lease.token, c) : record.window!
   startRun(state, lease, c)
-  outcomes.update(record, () => (record.window = { ...window, state: 'running', attempts: window.attempts + 1 }))
+  const { retryDelayMs = window.retryDelayMs } = c
+  outcomes.update(record, () => {
+    record.window = { ...window, state: 'running', attempts: window.attempts + 1, retryDelayMs }
+  })
   state.events.emit('granted', lease, null, 'acquire', c.principal, false)
   if (request !== null) state.records.settle(request, OUTCOME.granted, lease.token)
   return granted(lease, time.nowMs, false)

@@ -1,6 +1,6 @@
 /** Handles the commands on outcome records: Hang and JobDelete. Both are idempotent. */
 import { type Message, OUTCOME_OPS, type Reply, workersNameOf } from '@leasehold/protocol'
-import { reportHang } from '../outcomes/runs.js'
+import { deleteRecord, reportHang } from '../outcomes/runs.js'
 import { DONE, ok } from '../replies.js'
 import type { State } from '../state.js'
 
@@ -10,8 +10,10 @@ export function hang(state: State, { name, slot, token, ttlMs }: Message<'hang'>
   return DONE
 }
 
-export function jobDelete({ outcomes }: State, { name }: Message<'jobDelete'>): Reply {
+export function jobDelete(state: State, { name }: Message<'jobDelete'>): Reply {
+  const { outcomes } = state
   const records = [...outcomes.of(name), ...outcomes.of(workersNameOf(name)).filter(({ kind }) => kind === 'workers')]
-  for (const record of records) outcomes.remove(record)
-  return ok(OUTCOME_OPS.jobDelete.reply, { deleted: records.length > 0 })
+  const deleted = records.some(({ isDeleted }) => !isDeleted)
+  for (const record of records) deleteRecord(state, record)
+  return ok(OUTCOME_OPS.jobDelete.reply, { deleted })
 }

@@ -1,10 +1,12 @@
 /** Read-only views of jobs, leaders and partition groups: the records of one name, and what follows from them. */
-import { type BackoffCause, workersNameOf } from '@leasehold/protocol'
+import { type BackoffCause, LIMITS, workersNameOf } from '@leasehold/protocol'
 import { isKept, LEASE_STATE, type Lease, slotOf } from '../leases/lease.js'
 import { isOver } from '../leases/succession.js'
 import type { State } from '../state.js'
-import type { AttemptWindow, Failure, OutcomeRecord } from './record.js'
+import { isFailing } from './failing.js'
+import type { AttemptWindow, Failure, OutcomeRecord, Run } from './record.js'
 import { backoffOf, hangsOf } from './runs.js'
+import { isAbandoned } from './windows.js'
 
 /** The most urgent first. */
 export const JOB_STATUSES = ['failing', 'overdue', 'unowned', 'ok'] as const
@@ -27,6 +29,10 @@ export interface SlotView {
   readonly backoffMs: number
   readonly backoffCause?: BackoffCause | undefined
   readonly hangingCalls: number
+}
+
+export interface RunView extends Readonly<Run> {
+  readonly slot: number
 }
 
 export interface JobView {
@@ -62,13 +68,9 @@ export interface JobView {
 /** Returns null if the name has no record. `wallMs` is the reader's clock, so that downtime counts. */
 export function jobView(state: State, name: string, wallMs: number): JobView | null {
   // Every scrape builds the views of all names, so this avoids spreads and intermediate arrays.
-  const all = state.outcomes.of(name)
-  let last: OutcomeRecord | undefined
-  for (const record of all) if (record.kind !== 'workers' && record.token > (last?.token ?? -1)) last = record
+  const { last, records } = currentRecords(state, name)
   if (last === undefined) return null
   const { kind: lastKind, slots: slotCount } = last
-  // The others remain from an earlier count, or from another use of the name.
-  const records = all.filter(({ kind, slot }) => kind === lastKind && slot < slotCount)
   const kind = lastKind === 'job' || lastKind === 'leader' ? lastKind : 'group'
   const grants = liveGrants(state, name, slotCount)
   let succeededAtMs = 0
@@ -102,9 +104,25 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
     workersFailing: workers?.failing ?? false,
     expectEveryMs,
     dueAtMs,
-    window: windowView(last),
+    window: windowView(last, wallMs),
     slots,
   }
+}
+
+/** The last runs of a job, in all of its slots, or the last terms of a leader. Newest first. */
+export function runViews(state: State, name: string): RunView[] {
+  return currentRecords(state, name)
+    .records.flatMap(({ recentRuns, slot }) => (recentRuns ?? []).map((run) => ({ ...run, slot })))
+    .sort((a, b) => b.token - a.token)
+    .slice(0, LIMITS.recentRunsMax)
+}
+
+/** `last` has the latest grant. Records that remain from an earlier count, or from another use of the name, are left out. */
+function currentRecords(state: State, name: string): { last: OutcomeRecord | undefined; records: OutcomeRecord[] } {
+  const all = state.outcomes.of(name).filter(({ kind, isDeleted }) => kind !== 'workers' && !isDeleted)
+  let last: OutcomeRecord | undefined
+  for (const record of all) if (record.token > (last?.token ?? -1)) last = record
+  return { last, records: all.filter(({ kind, slot }) => kind === last!.kind && slot < last!.slots) }
 }
 
 /** Yields the views of the names that start with `prefix`, in order of name. The state must not change meanwhile. */
@@ -129,11 +147,10 @@ function combine(slots: readonly Part[], workers: Part | null): Part {
   return { failing, failures, lastFailure }
 }
 
-/** Once its kept grant has expired, no caller is waiting to retry. */
-function windowView({ window, keptToken }: OutcomeRecord): JobView['window'] {
-  if (window === null) return null
-  const { state, attempts, attemptsMax } = window
-  return { state: state === 'retrying' && keptToken === 0 ? 'failed' : state, attempts, attemptsMax }
+function windowView(record: OutcomeRecord, wallMs: number): JobView['window'] {
+  if (record.window === null) return null
+  const { state, attempts, attemptsMax } = record.window
+  return { state: isAbandoned(record, wallMs) ? 'failed' : state, attempts, attemptsMax }
 }
 
 function holdersOf(grants: ReadonlyMap<number, Lease>): string[] {
@@ -161,10 +178,6 @@ function liveGrants(state: State, name: string, slotCount: number): Map<number, 
   return grants
 }
 
-/**
- * Work that runs without end never reports a success. So while such work may be running, its failures count only if the
- * latest is recent. Leaders and partitions are retried by themselves, so one failure, such as a crash, does not count.
- */
 function slotView(
   state: State,
   record: OutcomeRecord,
@@ -179,12 +192,18 @@ function slotView(
     (grant !== undefined && grant.token !== record.token) ||
     (kind === 'job' && nameSucceededAtMs > (lastFailure?.atMs ?? 0))
   const failures = isOutdated ? 0 : record.failures
-  const isEndless = kind !== 'job' || (record.runs === 0 && !isScheduled(record, nameSucceededAtMs))
-  const isCurrent = grant === undefined || !isEndless || backoffMs > 0 || isRecent(state, record, wallMs)
+  const facts = {
+    record,
+    isRunning: grant !== undefined,
+    isBackingOff: backoffMs > 0,
+    hasSucceeded: nameSucceededAtMs > 0,
+    wallMs,
+    recoveryMs: state.limits.failingMs,
+  }
   return {
     slot,
     holder: grant?.holder ?? null,
-    failing: failures >= (kind === 'job' ? 1 : 2) && isCurrent,
+    failing: !isOutdated && isFailing(facts),
     failures,
     succeededAtMs,
     lastFailure: lastFailure && failureView(lastFailure, slot),
@@ -193,10 +212,6 @@ function slotView(
     hangingCalls: hangsOf(state, record).length,
   }
 }
-
-/** Whether a job is known to end, unlike a daemon under `leasehold run`. */
-const isScheduled = ({ expectEveryMs, window }: OutcomeRecord, succeededAtMs: number): boolean =>
-  succeededAtMs > 0 || expectEveryMs > 0 || window !== null
 
 type Part = Pick<SlotView, 'failing' | 'failures' | 'lastFailure'>
 

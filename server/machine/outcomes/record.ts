@@ -28,6 +28,23 @@ export interface AttemptWindow {
   state: (typeof WINDOW_STATES)[number]
   /** The latest holders whose attempts failed. */
   failedHolders: readonly string[]
+  /** The first backoff, or 0 for the default. */
+  readonly retryDelayMs: number
+}
+
+/** These are stored by their position. Only append. A run that ended without an outcome has `stopped`. */
+const RUN_RESULTS = ['running', 'succeeded', 'failed', 'stopped'] as const
+
+/** One run of a job, or one term of a leader. */
+export interface Run {
+  readonly token: number
+  readonly holder: string
+  readonly startedAtMs: number
+  endedAtMs: number
+  /** Its number in its window, or 0 without one. */
+  attempt: number
+  result: (typeof RUN_RESULTS)[number]
+  error: string | null
 }
 
 /** A call that still runs although its grant has ended. */
@@ -67,6 +84,12 @@ export interface OutcomeRecord extends Row {
   updatedMs: number
   window: AttemptWindow | null
   hangs: readonly Hang[]
+  /** Oldest first. Null for a partition, and until a grant starts in format 8. */
+  recentRuns: readonly Run[] | null
+  /** Whether the latest grant was declared to be a daemon's. */
+  isDaemon: boolean
+  /** Set if only the window's callers still need it. Readers do not see it. */
+  isDeleted: boolean
   /** Not stored: when the record expires, and its place in the heap of those times. */
   expiryMs: number
   heapIndex: number
@@ -102,6 +125,9 @@ export function blankRecord(name: string, slot: number, kind: RecordKind, create
     updatedMs: 0,
     window: null,
     hangs: NO_HANGS,
+    recentRuns: null,
+    isDaemon: false,
+    isDeleted: false,
     expiryMs: 0,
     heapIndex: 0,
   }
@@ -130,7 +156,7 @@ export const outcomeCodec: Codec<OutcomeRecord> = {
   name: 'outcomes',
   keyOf: ({ name, slot }) => recordKey(name, slot),
   encode: (record) => {
-    const { kind, holder, running, lastFailure: failure, window, hangs } = record
+    const { kind, holder, running, lastFailure: failure, window, hangs, recentRuns } = record
     const fields: unknown[] = [
       RECORD_KINDS.indexOf(kind),
       holder,
@@ -145,6 +171,10 @@ export const outcomeCodec: Codec<OutcomeRecord> = {
       fields.push(failedHolders.length, ...failedHolders)
     }
     for (const { token, sinceMs, endMs } of hangs) fields.push('hang', token, sinceMs, endMs)
+    if (window !== null && window.retryDelayMs > 0) fields.push('delay', window.retryDelayMs)
+    if (recentRuns !== null) fields.push('runs', recentRuns.length, ...recentRuns.flatMap(encodeRun))
+    if (record.isDaemon) fields.push('daemon')
+    if (record.isDeleted) fields.push('deleted')
     return fields
   },
   decode: (key, fields) => {
@@ -157,6 +187,10 @@ export const outcomeCodec: Codec<OutcomeRecord> = {
     if (fields.skip('window')) record.window = decodeWindow(fields)
     while (fields.skip('hang'))
       record.hangs = [...record.hangs, { token: fields.int(), sinceMs: fields.int(), endMs: fields.int() }]
+    if (record.window !== null && fields.skip('delay')) record.window = { ...record.window, retryDelayMs: fields.int() }
+    if (fields.skip('runs')) record.recentRuns = Array.from({ length: fields.int() }, () => decodeRun(fields))
+    record.isDaemon = fields.skip('daemon')
+    record.isDeleted = fields.skip('deleted')
     return record
   },
 }
@@ -176,4 +210,25 @@ const decodeWindow = (fields: FieldReader): AttemptWindow => ({
   attempts: fields.int(),
   state: fields.oneOf(WINDOW_STATES),
   failedHolders: Array.from({ length: fields.int() }, () => fields.text()),
+  retryDelayMs: 0,
+})
+
+const encodeRun = (run: Run): unknown[] => [
+  run.token,
+  run.holder,
+  run.startedAtMs,
+  run.endedAtMs,
+  run.attempt,
+  RUN_RESULTS.indexOf(run.result),
+  run.error,
+]
+
+const decodeRun = (fields: FieldReader): Run => ({
+  token: fields.int(),
+  holder: fields.text(),
+  startedAtMs: fields.int(),
+  endedAtMs: fields.int(),
+  attempt: fields.int(),
+  result: fields.oneOf(RUN_RESULTS),
+  error: fields.textOrNull(),
 })

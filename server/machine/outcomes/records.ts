@@ -10,8 +10,11 @@ import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
 import type { Time } from '../time.js'
+import { updateRun } from './recent-runs.js'
 import { blankRecord, type OutcomeRecord, outcomeCodec, recordKey } from './record.js'
 
+/** How long a deleted record outlasts its window, for the callers that have yet to learn how that ended. */
+const DELETED_KEPT_MS = 600_000
 const NEVER = Number.POSITIVE_INFINITY
 
 /** A total order, so that a member that has reloaded evicts the same record. */
@@ -80,6 +83,7 @@ export class OutcomeRecords {
   update(record: OutcomeRecord, change: () => void): void {
     for (const token of tokensOf(record)) this.#byToken.delete(token)
     change()
+    updateRun(record)
     for (const token of tokensOf(record)) this.#byToken.add(token, record)
     record.updatedMs = this.#time.nowMs
     this.#setExpiry(record, this.#expiryOf(record))
@@ -131,8 +135,9 @@ export class OutcomeRecords {
   }
 
   /** A failure is kept twice as long, so that many short-lived names that succeed do not evict it. */
-  #expiryOf({ running, window, keptToken, expectEveryMs, failures, updatedMs }: OutcomeRecord): number {
+  #expiryOf({ running, window, keptToken, expectEveryMs, failures, updatedMs, isDeleted }: OutcomeRecord): number {
     if (running || expectEveryMs > 0 || (window !== null && keptToken > 0)) return NEVER
+    if (isDeleted) return updatedMs + DELETED_KEPT_MS
     return updatedMs + (failures > 0 ? 2 : 1) * this.#limits.outcomeKeptMs
   }
 }

@@ -13,16 +13,21 @@ import {
   type Recorded,
   type RecordStart,
   type Report,
+  RUNS_FORMAT,
   type RunOutcome,
 } from '@leasehold/protocol'
 import { type Lease, slotOf, slotsOf } from '../leases/lease.js'
 import type { State } from '../state.js'
+import { addRun, dropRun } from './recent-runs.js'
 import type { Hang, OutcomeRecord } from './record.js'
 import { endAttempt, holdsLease, keptUntilMs } from './windows.js'
 import { isNobodyWorking, noteCrash, noteWorkerFailure } from './workers.js'
 
 /** The errors that the cluster records by itself. */
 export const CLUSTER_ERRORS = { expired: 'expired', hang: 'hang', unknown: 'failed' } as const
+
+/** What clients report for work that outlasted its lease or `renewFor`. */
+const TIMEOUT = 'timeout'
 
 /** More calls than this would not lengthen the backoff. */
 const HANGS_MAX = 8
@@ -38,7 +43,14 @@ type Backoff = Pick<BackoffReply, 'backoffMs' | 'backoffCause'>
 const NO_BACKOFF: Backoff = { backoffMs: 0 }
 
 /** What a record forgets when its name is used for another kind of work. */
-const FORGOTTEN = { failures: 0, lastFailure: null, backoffEndMs: 0, expectEveryMs: 0, hangs: [] } as const
+const FORGOTTEN = {
+  failures: 0,
+  lastFailure: null,
+  backoffEndMs: 0,
+  expectEveryMs: 0,
+  hangs: [],
+  recentRuns: null,
+} as const
 
 /**
  * Starts the record of a grant, unless that has happened. Returns null if the table is full, or if a worker's record
@@ -48,11 +60,17 @@ export function startRun(state: State, lease: Lease, start: RecordStart): Outcom
   const { outcomes, wallMs } = state
   const kind = start.record!
   const started = outcomes.byToken(lease.token)
+  if (started?.isDeleted)
+    outcomes.update(started, () => {
+      restore(started)
+      declare(started, start)
+    })
   if (started !== undefined) return started
   const record = outcomes.open(lease.name, kind === 'workers' ? 0 : slotOf(lease), kind, wallMs)
   if (record === null || holdsLease(record)) return null
   outcomes.update(record, () => {
     if (record.kind !== kind) Object.assign(record, FORGOTTEN, { kind })
+    if (record.isDeleted) restore(record)
     record.window = null
     record.running = kind !== 'workers'
     if (!record.running) return
@@ -61,9 +79,33 @@ export function startRun(state: State, lease: Lease, start: RecordStart): Outcom
     record.token = lease.token
     record.runs = 0
     record.startedAtMs = wallMs
-    record.expectEveryMs = start.expectEveryMs ?? record.expectEveryMs
+    declare(record, start)
+    addRun(state, record)
   })
   return record
+}
+
+function declare(record: OutcomeRecord, { expectEveryMs, daemon }: RecordStart): void {
+  record.expectEveryMs = expectEveryMs ?? record.expectEveryMs
+  record.isDaemon = daemon === true
+}
+
+/** A deleted record reappears at the next start, which renewals repeat. It had kept its last failure for waiting callers. */
+function restore(record: OutcomeRecord): void {
+  record.isDeleted = false
+  if (record.failures === 0) record.lastFailure = null
+}
+
+/** A record with a window forgets its past and is hidden, but stays, because the window decides who may run. */
+export function deleteRecord(state: State, record: OutcomeRecord): void {
+  const { outcomes, wallMs } = state
+  if (record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)
+  else
+    outcomes.update(record, () => {
+      const recentRuns = (record.recentRuns ?? []).filter(({ result }) => result === 'running')
+      const forgotten = { failures: 0, expectEveryMs: 0, succeededAtMs: 0, createdAtMs: wallMs, recentRuns }
+      Object.assign(record, forgotten, { isDeleted: true })
+    })
 }
 
 /** Applies a report. It may follow the grant's end, as when work releases its own lease, but not its expiry. */
@@ -76,13 +118,25 @@ export function applyReport(state: State, name: string, token: number, report: R
   state.outcomes.update(record, () => {
     const added = runs - record.runs
     // The report replaces the failure that its window counted for an end without one.
-    if (record.runs === 0 && record.lastFailure?.token === token) record.failures--
+    if (record.runs === 0 && record.lastFailure?.token === token) record.failures = Math.max(0, record.failures - 1)
+    if (startsNewCount(state, record, runs, failures, error)) record.failures = Math.max(0, failures - added)
     record.runs = runs
     if (failures < added) succeed(state, record)
     if (failures === 0) return
     fail(state, record, Math.min(failures, added), error, message)
     if (record.kind === 'partition') record.backoffEndMs = state.time.nowMs + errorBackoffMs(record.failures)
   })
+}
+
+/**
+ * A partition's round that throws after running for long, such as a stream's, starts a new count of failures. A worker then
+ * reports fewer failures than rounds. For the first rounds of a grant, only the time since its start shows that.
+ */
+function startsNewCount(state: State, record: OutcomeRecord, runs: number, failures: number, error: string): boolean {
+  if (record.kind !== 'partition' || state.meta.row.format < RUNS_FORMAT) return false
+  if (failures < runs) return true
+  const ranMs = state.wallMs - record.startedAtMs - errorBackoffMs(record.failures)
+  return record.runs === 0 && error !== TIMEOUT && ranMs >= state.limits.failingMs
 }
 
 function isProbing(state: State, record: OutcomeRecord): boolean {
@@ -137,6 +191,7 @@ export function endRun(state: State, lease: Lease, cause: EventCause): RunEnd | 
       record.running = false
       record.endedAtMs = state.wallMs
       if (cause === 'ttl') expireRun(state, record)
+      if (cause === 'gave-up' && record.runs === 0) dropRun(record)
     }
     if (record.window !== null) endAttempt(state, record, cause)
   })
@@ -150,6 +205,10 @@ function expireRun(state: State, record: OutcomeRecord): void {
   const hangs = record.hangs.some(({ token }) => token === record.token)
   if (record.kind !== 'job' || record.runs === 0)
     fail(state, record, 1, hangs ? CLUSTER_ERRORS.hang : CLUSTER_ERRORS.expired, null)
+  ignoreLaterReports(record)
+}
+
+function ignoreLaterReports(record: OutcomeRecord): void {
   record.runs = Number.MAX_SAFE_INTEGER
 }
 

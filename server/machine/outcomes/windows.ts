@@ -16,7 +16,9 @@ import type { AttemptOptions, EventCause, JobHeld } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import type { AttemptWindow, OutcomeRecord } from './record.js'
 
-const RETRY_MS = { first: 1_000, max: 30_000 }
+const RETRY_DELAY_MS = 1_000
+/** The backoff doubles up to this multiple of the first. */
+const BACKOFF_FACTOR_MAX = 30
 /** A holder whose attempt failed waits this much longer. Waiting clients ask at least twice in that time. */
 const OTHERS_FIRST_MS = 5_000
 /** A window that has attempts left stays open this long for its callers, even after `atLeastMs`. */
@@ -30,7 +32,25 @@ export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }:
   attempts: 0,
   state: 'retrying',
   failedHolders: [],
+  retryDelayMs: 0,
 })
+
+/** The backoff after the window's latest attempt. */
+const backoffMsOf = ({ retryDelayMs, attempts }: AttemptWindow): number =>
+  (retryDelayMs || RETRY_DELAY_MS) * Math.min(BACKOFF_FACTOR_MAX, 2 ** (attempts - 1))
+
+/** Whether the window has attempts left, but no caller has come for the next in time. `wallMs` is the reader's clock. */
+export function isAbandoned({ window, keptToken, endedAtMs }: OutcomeRecord, wallMs: number): boolean {
+  if (window?.state !== 'retrying') return false
+  return keptToken === 0 || wallMs > endedAtMs + backoffMsOf(window) + OTHERS_FIRST_MS + CALLERS_MS
+}
+
+/** How many attempts of the open window have failed, if it is still being retried. Otherwise 0. */
+export function retriedAttempts(record: OutcomeRecord, wallMs: number): number {
+  const { window } = record
+  if (window?.state === 'running') return window.attempts - 1
+  return window?.state === 'retrying' && !isAbandoned(record, wallMs) ? window.attempts : 0
+}
 
 /** Call when the window's run or kept grant ends. */
 export function endAttempt(state: State, record: OutcomeRecord, cause: EventCause): void {
@@ -47,7 +67,7 @@ export function endAttempt(state: State, record: OutcomeRecord, cause: EventCaus
   }
   window.failedHolders = [...window.failedHolders.filter((one) => one !== holder), holder].slice(-FAILED_HOLDERS_MAX)
   window.state = isStopped || window.attempts >= window.attemptsMax ? 'failed' : 'retrying'
-  record.backoffEndMs = state.time.nowMs + Math.min(RETRY_MS.max, RETRY_MS.first * 2 ** (window.attempts - 1))
+  record.backoffEndMs = state.time.nowMs + backoffMsOf(window)
   if (lastFailure?.token === token) return
   record.failures++
   const error = cause === 'revoke' ? 'revoked' : 'released'
@@ -69,7 +89,7 @@ export function retryInMs(state: State, record: OutcomeRecord, holder: string): 
   const { name, window, keptToken, backoffEndMs } = record
   const isTaken = keptToken === 0 && state.leases.firstToExpire(name) !== undefined
   const startMs = backoffEndMs + (window!.failedHolders.includes(holder) ? OTHERS_FIRST_MS : 0)
-  return Math.max(isTaken ? RETRY_MS.first : 0, startMs - state.time.nowMs)
+  return Math.max(isTaken ? RETRY_DELAY_MS : 0, startMs - state.time.nowMs)
 }
 
 /** Whether the job's lease is held by its recorded run, or kept after it. */
@@ -90,7 +110,9 @@ export function jobHeldOf(state: State, { name, holder, window: named }: Caller)
     if (record.runs > 0) return describe(record.failures > 0 ? 'failed' : 'succeeded', 0, record)
     return record.running ? describe('running', 0, record) : undefined
   }
-  const held = describe(window.state, window.id, record)
+  const isOpen = window.state === 'running' || window.state === 'retrying'
+  const overran = isOpen && state.time.nowMs > window.endMs
+  const held = { ...describe(window.state, window.id, record), ...(overran && { overran }) }
   return window.state === 'retrying' ? { ...held, retryInMs: retryInMs(state, record, holder) } : held
 }
 

@@ -1,5 +1,5 @@
 /** The response bodies of jobs, leaders and partition groups. */
-import type { FailureView, JobView } from '../../../replica/index.js'
+import type { FailureView, JobView, RunView } from '../../../replica/index.js'
 import type { Body } from '../schemas/bodies.js'
 
 const HOLDERS_MAX = 10
@@ -40,11 +40,17 @@ export function jobSummaryBody(view: JobView): Body<'JobSummary'> {
   }
 }
 
-export function jobBody(view: JobView): Body<'Job'> {
+function runBody({ token, holder, slot, startedAtMs, endedAtMs, attempt, result, error }: RunView) {
+  const times = { start: isoOf(startedAtMs), end: isoOrNull(endedAtMs) }
+  const durationMs = endedAtMs === 0 ? null : Math.max(0, endedAtMs - startedAtMs)
+  return { token, holder, slot, ...times, durationMs, attempt: attempt || null, result, error }
+}
+
+export function jobBody(view: JobView, runs: readonly RunView[]): Body<'Job'> {
   const slots = view.slots.map(({ succeededAtMs, lastFailure, ...slot }) => ({
     ...slot,
     lastSuccess: isoOrNull(succeededAtMs),
     lastError: errorBody(lastFailure),
   }))
-  return { ...jobSummaryBody(view), slots }
+  return { ...jobSummaryBody(view), slots, runs: runs.map(runBody) }
 }

@@ -108,7 +108,8 @@ function acquireOf(context: Context, auth: AuthContext, name: unknown, key: stri
 
 function releaseOf(auth: AuthContext, name: unknown, body: unknown) {
   const values = Object.assign(BODIES.release(body), { name })
-  if ((values.record ?? values.expectEveryMs) !== undefined) throw invalidArgument('a release starts no record')
+  if ((values.record ?? values.expectEveryMs ?? values.daemon) !== undefined)
+    throw invalidArgument('a release starts no record')
   const command = checkCommand(OPERATIONS.release, values, auth.principal, null)
   authorizeOp(auth, OP.release, command.name)
   return command

@@ -57,9 +57,13 @@ export function jobRoutes(app: App, context: Context): void {
     },
     async (request, reply) => {
       const name = checkName(request.params.name, 'name')
-      const job = await readState(context, request, () => context.replica.state.job(name, context.clock.wallMs()))
+      const job = await readState(context, request, () => {
+        const { state } = context.replica
+        const view = state.job(name, context.clock.wallMs())
+        return view && jobBody(view, state.runs(name))
+      })
       if (job === null) return sendProblem(request, reply, 'JOB_NOT_FOUND', notFoundDetail(context, name))
-      return sendOk(request, reply, jobBody(job))
+      return sendOk(request, reply, job)
     },
   )
   app.delete(
@@ -69,7 +73,7 @@ export function jobRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'deleteJob',
         summary: 'Delete the records of a job, a leader or a partition group that no longer runs',
-        description: 'Its lease is not affected. If it runs again, it gets a new record.',
+        description: 'That never changes who may run. If it runs again, it gets a new record.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,

@@ -133,7 +133,7 @@ function holderRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      if ((request.body.record ?? request.body.expectEveryMs) !== undefined)
+      if ((request.body.record ?? request.body.expectEveryMs ?? request.body.daemon) !== undefined)
         throw new ProtocolError('INVALID_ARGUMENT', 'body: record and expectEveryMs do not apply to a release')
       return execute(context, request, reply, OPERATIONS.release, { ...request.body, ...request.params })
     },

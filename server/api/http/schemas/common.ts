@@ -417,7 +417,10 @@ export const Problem = Type.Object(
     replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),
     job: Only(
       'LEASE_HELD',
-      Type.Object(withInt32(responseProperties(JOB_HELD.fields), 'retryInMs')),
+      Type.Object({
+        ...withInt32(omit(responseProperties(JOB_HELD.fields), 'overran'), 'retryInMs'),
+        overran: Type.Optional(Type.Unsafe<boolean | undefined>(schemaOf(JOB_HELD.fields.overran))),
+      }),
       'for record "job", how the job has gone',
     ),
     token: Only('LEASE_LOST', Token, 'the fencing token'),

@@ -1,7 +1,19 @@
 /** The schemas of outcome records: jobs, leaders and partition groups, and what their workers send and read. */
 import { NAME, NEXT, OUTCOME_OPS, PREFIX } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Count, Enum, Exact, Limit, Ms, Name, Nullable, OpenEnum, OptionalBackoffCause, SmallCount } from './common.js'
+import {
+  Count,
+  Enum,
+  Exact,
+  Limit,
+  Ms,
+  Name,
+  Nullable,
+  OpenEnum,
+  OptionalBackoffCause,
+  SmallCount,
+  Token,
+} from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 import { Int32, withInt32 } from './widths.js'
 
@@ -30,7 +42,9 @@ export const JobSummary = Type.Object({
   name: Name,
   kind: OpenEnum<'job' | 'leader' | 'group'>('job, leader, or group (of partitions)'),
   status: OpenEnum<'failing' | 'overdue' | 'unowned' | 'ok'>(STATUS),
-  failing: Type.Boolean({ description: "A job's last run failed, or a leader, partition or worker keeps failing" }),
+  failing: Type.Boolean({
+    description: 'A job has failed and is not being retried, or a leader, partition or worker keeps failing',
+  }),
   overdue: Type.Boolean({ description: 'No success is as recent as expectEveryMs' }),
   unowned: Type.Boolean({ description: 'Nobody holds the leader, or a partition of the group' }),
   holders: Type.Array(schemaOf(NAME), { description: 'Who runs it now: at most 10 of holderCount' }),
@@ -59,6 +73,20 @@ export const JobSummary = Type.Object({
   ),
 })
 
+const Run = Type.Object({
+  token: Token,
+  holder: Name,
+  slot: SmallCount('The slot of the lease'),
+  start: At('When it started'),
+  end: Nullable(At('When its lease was released or expired')),
+  durationMs: Nullable(Count('The time from start to end')),
+  attempt: Nullable(SmallCount('With attempts, its number in its window, from 1')),
+  result: OpenEnum<'running' | 'succeeded' | 'failed' | 'stopped'>(
+    'running, succeeded, failed, or stopped if it ended without an outcome',
+  ),
+  error: Nullable(Type.String({ description: 'If it failed, as in lastError. Treat it as untrusted' })),
+})
+
 export const Job = Type.Object({
   ...JobSummary.properties,
   slots: Type.Array(
@@ -74,6 +102,12 @@ export const Job = Type.Object({
       hangingCalls: JobSummary.properties.hangingCalls,
     }),
     { description: 'The slots that have a record, in order' },
+  ),
+  runs: Type.Optional(
+    Type.Array(Run, {
+      description:
+        'The last 10 runs of a job, or terms of a leader, newest first. Empty for a group, and before format 8',
+    }),
   ),
 })
 

@@ -74,10 +74,23 @@ export class OutcomeChecker {
     must(running === (kind !== 'workers' && held?.token === token), 'a record is running while its grant is held')
     must(keptToken === 0 || (held?.token === keptToken && isKept(held)), 'keptToken is the grant that keeps the lease')
     must(failures === 0 || lastFailure !== null, 'a failing record has a failure')
+    checkRuns(record)
     if (window === null) return
     must(kind === 'job' && (window.state !== 'running' || running), 'a running window has a running job')
     must(window.state !== 'retrying' || !running, 'no job runs between attempts')
     if (window.state === 'succeeded' || window.state === 'failed') this.#windows.get(window.id)!.isOver = true
+  }
+}
+
+function checkRuns({ kind, token, running, recentRuns }: OutcomeRecord): void {
+  must(
+    (recentRuns !== null) === (kind === 'job' || kind === 'leader') || token === 0,
+    'only jobs and leaders keep runs',
+  )
+  for (const [at, run] of (recentRuns ?? []).entries()) {
+    must(at < 10 && run.token > (recentRuns![at - 1]?.token ?? 0), 'at most ten runs are kept, in order')
+    must((run.result === 'running') === (running && run.token === token), 'only the held grant is a running run')
+    must((run.result === 'failed') === (run.error !== null), 'a failed run has an error')
   }
 }
 
@@ -88,11 +101,11 @@ function checkSuccessor(
   lease: Lease | undefined,
   command: Command,
 ): void {
-  if (command.op === OP.jobDelete) return
   const held = lease?.state === LEASE_STATE.held ? lease.token : -1
-  if (before.running && held === before.token) must(after?.token === before.token, 'running work keeps its record')
   if (before.window !== null && (held === before.keptToken || held === before.token))
     must(after?.window?.id === before.window.id, 'an open window is kept')
+  if (command.op === OP.jobDelete) return
+  if (before.running && held === before.token) must(after?.token === before.token, 'running work keeps its record')
   must(before.expectEveryMs === 0 || after !== undefined, 'an expected job keeps its record')
   if (after?.token === before.token && after.kind === before.kind && after.kind !== 'workers') {
     const expiries = after.kind === 'job' ? 0 : 1

@@ -54,7 +54,11 @@ export class Commands {
   #start(name: string) {
     const usual = name === 'g' ? 'partition' : name === 'g/workers' ? 'workers' : 'job'
     const record = this.pick(usual, usual, usual, this.pick(...RECORD_KINDS))
-    return { record, ...(record === 'job' && this.#draw() < 0.05 && { expectEveryMs: 1_000 }) }
+    return {
+      record,
+      ...(record === 'job' && this.#draw() < 0.05 && { expectEveryMs: 1_000 }),
+      ...(record === 'job' && this.#sometimes({ daemon: true })),
+    }
   }
 
   #report(): Report {
@@ -74,7 +78,11 @@ export class Commands {
 
   #attempt(name: string, holder: string): Command {
     const window = this.pick(0, ...(this.#windows.get(name) ?? []))
-    const options = { attempts: this.pick(1, 2, 3), atLeastMs: this.pick(0, 3_000, 20_000) }
+    const options = {
+      attempts: this.pick(1, 2, 3),
+      atLeastMs: this.pick(0, 3_000, 20_000),
+      ...this.#sometimes({ retryDelayMs: 200 }),
+    }
     return this.#sent(name, holder, { record: 'job', ...options, ...(window > 0 && { window }) })
   }
 

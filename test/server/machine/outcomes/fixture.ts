@@ -11,11 +11,11 @@ import {
   type JobHeld,
   OK,
   OP,
-  OUTCOME_FORMAT,
   type Release,
   type Renew,
   type Reply,
   type Report,
+  RUNS_FORMAT,
 } from '@leasehold/protocol'
 import type { JobView, MachineLimits } from '@leasehold/server/machine'
 import { configure } from '#bench/costs/commands.js'
@@ -41,7 +41,7 @@ export const hang = (name: string, slot: number, token: number, ttlMs: number): 
 })
 export const jobDelete = (name: string): Command => ({ op: OP.jobDelete, principal: 'operator', name })
 
-export const raiseFormat = (): Command[] => [configure(['n1']), register('n1', 'start', OUTCOME_FORMAT)]
+export const raiseFormat = (format = RUNS_FORMAT): Command[] => [configure(['n1']), register('n1', `${format}`, format)]
 
 export function grantOf(reply: Reply) {
   if (reply.code !== OK) throw new Error(`expected a grant, but got ${errorOfWire(reply.code)}`)
@@ -59,9 +59,9 @@ export class OutcomeFixture {
   readonly #driver: Driver
   nowMs = 10_000
 
-  constructor(limits: Partial<MachineLimits> = {}) {
+  constructor(limits: Partial<MachineLimits> = {}, format = RUNS_FORMAT) {
     this.#driver = new Driver(limits)
-    this.#driver.at(this.nowMs, ...raiseFormat())
+    this.#driver.at(this.nowMs, ...raiseFormat(format))
   }
 
   get machine() {
@@ -108,6 +108,14 @@ export class OutcomeFixture {
     const job = this.machine.job(name, this.wallMs)
     if (job === null) throw new Error(`${name} has no record`)
     return job
+  }
+
+  /** The last runs, oldest first, as their errors or results. */
+  runs(name: string): string[] {
+    return this.machine
+      .runs(name)
+      .map(({ result, error }) => error ?? result)
+      .reverse()
   }
 
   get names(): string[] {

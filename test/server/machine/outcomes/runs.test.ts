@@ -132,7 +132,7 @@ t.test('a skipped caller learns how the run went', async (t) => {
   t.has(skipped(), { state: 'running', window: 0, error: null })
   t.equal(jobHeldIn(f.execute(acquire('j', 'z'))), undefined, 'but only if it asks for a record')
   f.release('j', token, { ...FAILURE, message: 'm', keepMs: 500 })
-  t.strictSame(skipped(), { state: 'failed', window: 0, retryInMs: 0, holder: 'a', error: 'TypeError', message: 'm' })
+  t.has(skipped(), { state: 'failed', window: 0, retryInMs: 0, holder: 'a', error: 'TypeError', message: 'm' })
   f.pass(500)
   f.run('j', JOB, { keepMs: 500 })
   t.equal(skipped(), undefined, 'a run without a report has no outcome')

@@ -1,5 +1,5 @@
 /** The windows of jobs with `attempts`. */
-import { type Acquire, HELD, OFFERED, QUEUED } from '@leasehold/protocol'
+import { type Acquire, HELD, OFFERED, OUTCOME_FORMAT, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
 import { acquire, cancelWait, codeOf, request, revoke, transfer } from '../driver.js'
 import { FAILURE, grantOf, HOUR_MS, jobDelete, jobHeldIn, OutcomeFixture, SUCCESS, TTL_MS } from './fixture.js'
@@ -66,7 +66,7 @@ t.test('attempts follow a backoff, go to another holder first, and end with a fa
   t.has(last.recorded, { window, attempt: 3 }, 'a new caller joins the open window')
   f.release('j', last.token, { ...FAILURE, error: 'Last', message: 'm' })
   f.pass(60_000)
-  const failed = { state: 'failed', window, retryInMs: 0, holder: 'c', error: 'Last', message: 'm' }
+  const failed = { state: 'failed', window, retryInMs: 0, holder: 'c', error: 'Last', message: 'm', overran: undefined }
   for (const job of [poll('a'), poll('d'), jobHeldIn(call('e'))]) t.strictSame(job, failed)
   t.has(f.job('j'), { status: 'failing', failures: 3, window: { state: 'failed', attempts: 3, attemptsMax: 3 } })
   t.strictSame(f.outcomes, ['released: TypeError', 'expired: expired', 'released: Last'])
@@ -182,8 +182,8 @@ t.test('a release without a report is a failed attempt, until the report follows
   }
 })
 
-t.test('deleting the record ends the window, but leaves the lease', async (t) => {
-  const { f, window, call, poll } = opened()
+t.test('before format 8, deleting the record ends the window, but leaves the lease', async (t) => {
+  const { f, window, call, poll } = opened({}, new OutcomeFixture({}, OUTCOME_FORMAT))
   f.release('j', window, FAILURE)
   t.strictSame([f.execute(jobDelete('j')).fields, f.execute(jobDelete('j')).fields], [[true], [false]])
   f.pass(10_000)
@@ -198,7 +198,7 @@ t.test('a replay starts no second run', async (t) => {
   const { f, window, call } = opened({ request: request(1) })
   const replay = () => call('a', { request: request(1) })
   t.has(grantOf(replay()), { token: window, replayed: true, recorded: { window, attempt: 1 } })
-  for (const other of [{ attempts: 2 }, { atLeastMs: 1 }, { window }])
+  for (const other of [{ attempts: 2 }, { atLeastMs: 1 }, { window }, { retryDelayMs: 1 }])
     t.equal(call('a', { request: request(1), ...other }).code, codeOf('IDEMPOTENCY_MISMATCH'))
   const skipped = () => call('b', { request: request(1) })
   t.has(jobHeldIn(skipped()), { state: 'running' })

@@ -1,0 +1,67 @@
+/**
+ * Whether the work of one record is failing. It is a pure function of the record and the time.
+ *
+ * | work      | is failing if                                                                                          |
+ * |-----------|--------------------------------------------------------------------------------------------------------|
+ * | job       | a run has failed since the last success, other than an attempt that is being retried                   |
+ * | daemon    | its last run failed, unless it is running 5 minutes later                                              |
+ * | leader    | its last two terms ended in an error or an expiry, and the current one has not yet lasted 5 minutes    |
+ * | partition | two rounds in a row have failed, unless it is running without a backoff 5 minutes later                |
+ *
+ * A record from before format 8 has no runs. There, no attempt counts as retried, and a leader is judged like a partition.
+ */
+import type { OutcomeRecord } from './record.js'
+import { retriedAttempts } from './windows.js'
+
+export interface Facts {
+  readonly record: OutcomeRecord
+  /** Whether the record's latest grant is held. */
+  readonly isRunning: boolean
+  readonly isBackingOff: boolean
+  /** Whether any slot of the name has succeeded. */
+  readonly hasSucceeded: boolean
+  /** The reader's clock. */
+  readonly wallMs: number
+  /** Work without an end reports no success, so it has recovered when it has run for this long. */
+  readonly recoveryMs: number
+}
+
+type Work = 'job' | 'daemon' | 'leader' | 'partition'
+
+const RULES: Readonly<Record<Work, (facts: Facts) => boolean>> = {
+  job: ({ record, wallMs }) => record.failures > (record.recentRuns === null ? 0 : retriedAttempts(record, wallMs)),
+  daemon: (facts) => hasLastRunFailed(facts.record) && !runsSince(facts, restartedAtMs(facts)),
+  leader: (facts) => failedTerms(facts.record) === 2 && !runsSince(facts, facts.record.startedAtMs),
+  partition: (facts) => facts.record.failures >= 2 && (facts.isBackingOff || !runsSince(facts, failedAtMs(facts))),
+}
+
+export const isFailing = (facts: Facts): boolean => RULES[workOf(facts)](facts)
+
+/** A client before 0.7.0 does not declare a daemon, so a job counts as one until something shows that it ends. */
+function workOf({ record, hasSucceeded }: Facts): Work {
+  const { kind, recentRuns, window, expectEveryMs, running, runs, isDaemon } = record
+  if (kind !== 'job') return kind === 'leader' && recentRuns !== null ? 'leader' : 'partition'
+  const hasReported = running && runs > 0
+  return window === null && expectEveryMs === 0 && !hasReported && (isDaemon || !hasSucceeded) ? 'daemon' : 'job'
+}
+
+const runsSince = ({ isRunning, wallMs, recoveryMs }: Facts, sinceMs: number): boolean =>
+  isRunning && wallMs - sinceMs >= recoveryMs
+
+const failedAtMs = ({ record }: Facts): number => record.lastFailure!.atMs
+
+const endedRuns = ({ recentRuns }: OutcomeRecord) => (recentRuns ?? []).filter(({ result }) => result !== 'running')
+
+const hasLastRunFailed = (record: OutcomeRecord): boolean =>
+  record.failures > 0 && !(record.isDaemon && endedRuns(record).at(-1)?.result === 'stopped')
+
+const failedTerms = (record: OutcomeRecord): number =>
+  endedRuns(record)
+    .slice(-2)
+    .filter(({ result }) => result === 'failed').length
+
+/** What has succeeded before and starts long after its failure may be a cron job, whose mere start proves nothing. */
+function restartedAtMs(facts: Facts): number {
+  const { record, hasSucceeded, recoveryMs } = facts
+  return hasSucceeded && record.startedAtMs - failedAtMs(facts) >= recoveryMs ? record.startedAtMs : failedAtMs(facts)
+}
