@@ -18,8 +18,10 @@ import { type Call, CallbackCall } from './rpc/call.js'
 import { grantError } from './rpc/request.js'
 import type { AcquireOptions, ClientOptions, GetOptions, LeaseInfo } from './types.js'
 
-export interface JobOptions extends AcquireOptions, Pick<RunOnceOptions, 'attempts' | 'expectEvery'> {
+export interface JobOptions extends AcquireOptions, Pick<RunOnceOptions, 'attempts' | 'retryDelay' | 'expectEvery'> {
   readonly atLeastMs: number
+  /** With `attempts`, the longest wait for the runs of others. */
+  readonly waitForRunMs: number | undefined
 }
 
 export const { grantOf } = Lease
@@ -57,7 +59,8 @@ export class CommandClient extends LeaseClient {
     attempt: Attempt<T>,
     warn: (detail: string) => void,
   ): Promise<RunOnceResult<T>> {
-    return new JobLoop({ ...this.#core, warn }, this.#checkJob(name, options), attempt, () => {}).run()
+    const loop = { waitMs: options.waitForRunMs, waitName: '--wait-for-run', onRetry() {} }
+    return new JobLoop({ ...this.#core, warn }, this.#checkJob(name, options), attempt, loop).run()
   }
 
   /**
@@ -78,8 +81,11 @@ export class CommandClient extends LeaseClient {
     return (await grant.release({ timeoutMs: outcomes?.isJobDone ? this.#core.timeoutMs : timeoutMs })) === null
   }
 
-  #checkJob(name: string, { atLeastMs, attempts, expectEvery, ...options }: JobOptions): AcquireArgs {
-    return asJob(checkAcquire(this.#core, name, options), atLeastMs, { attempts, expectEvery })
+  /** A command without any sign of a schedule may be a daemon. */
+  #checkJob(name: string, job: JobOptions): AcquireArgs {
+    const { atLeastMs, attempts, retryDelay, expectEvery, waitForRunMs: _, ...options } = job
+    const args = asJob(checkAcquire(this.#core, name, options), atLeastMs, { attempts, retryDelay, expectEvery })
+    return atLeastMs === 0 && expectEvery === undefined ? { ...args, daemon: true } : args
   }
 }
 

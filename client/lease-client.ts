@@ -186,7 +186,7 @@ export class LeaseClient implements AsyncDisposable {
    */
   async runOnce<T>(name: string, options: RunOnceOptions, work: LeaseWork<T>): Promise<RunOnceResult<T>> {
     checkWork(work)
-    const { acquireArgs, workOptions, atLeastMs } = checkRunOnce(this.#core, name, options)
+    const { acquireArgs, workOptions, atLeastMs, waitMs } = checkRunOnce(this.#core, name, options)
     const attempt = async (lease: Lease): Promise<T> => {
       const grant = Lease.grantOf(lease)
       if (grant.state.handle !== 'closed') grant.keepUntilMs = this.#core.clocks.monotonicMs() + atLeastMs
@@ -195,7 +195,7 @@ export class LeaseClient implements AsyncDisposable {
       warnIfFailed(this.#core, grant)
       return result
     }
-    return new JobLoop(this.#core, acquireArgs, attempt).run()
+    return new JobLoop(this.#core, acquireArgs, attempt, { waitMs, waitName: 'wait' }).run()
   }
 
   async #runAndRelease<T, Held extends Lease | LeaseGroup>(

@@ -264,7 +264,7 @@ async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease
     const { token, ttlMs } = result
     const holder = 'holder' in result ? result.holder : args.holder
     const grant = new Grant(deps, { name: args.name, token, holder, meta: args.meta, ttlMs }, reply.mark)
-    if (call.args.record !== undefined) grant.outcomes = new OutcomeLog(args)
+    if (call.args.record !== undefined) grant.outcomes = new OutcomeLog(call.args)
     if ('holder' in result) {
       grant.renewed(reply.mark, result)
       if (grant.usable) {
@@ -314,6 +314,8 @@ function sendAcquire(
       const isUnknown = (error.code === 'UPGRADE_PENDING' ? call.rejection : error)?.code === 'INVALID_ARGUMENT'
       // A cluster before format 7 rejects `record`. There the work runs without one, unless it has attempts.
       if (isUnknown && args.attempts !== undefined) reject(attemptsUnsupported(args, error))
+      // One before format 8 rejects `daemon`.
+      else if (isUnknown && args.daemon) resolve(sendAcquire(deps, { ...args, daemon: false }, waitEndMs, waitForever))
       else if (isUnknown && args.record !== undefined)
         resolve(sendAcquire(deps, withoutRecord(args), waitEndMs, waitForever))
       // A cluster before format 5 rejects `waitForever`. There the request waits for as long as one can.
@@ -328,8 +330,9 @@ function sendAcquire(
 
 const withoutRecord = ({ record: _record, expectEveryMs: _expectEveryMs, ...args }: AcquireArgs): AcquireArgs => args
 
-function attemptsUnsupported({ name }: AcquireArgs, cause: LeaseholdError): LeaseholdError {
-  const detail = `cannot run ${name} with attempts: upgrade every member to 0.6.0 or later`
+function attemptsUnsupported({ name, retryDelayMs }: AcquireArgs, cause: LeaseholdError): LeaseholdError {
+  const [feature, release] = retryDelayMs === undefined ? ['attempts', '0.6.0'] : ['a retry delay', '0.7.0']
+  const detail = `cannot run ${name} with ${feature}: upgrade every member to ${release} or later`
   return new LeaseholdError('UPGRADE_PENDING', detail, { executed: cause.executed, cause })
 }
 

@@ -81,6 +81,8 @@ export class Grant extends WheelEntry implements HandleOwner, TimeJumpListener {
   keepUntilMs: number | null = null
   /** Null unless the cluster records the outcomes of its work. */
   outcomes: OutcomeLog | null = null
+  /** For a partition: its consecutive failures, under any owner. */
+  failedRounds = 0
   handover: ActiveHandover | null = null
   readonly #deps: GrantDeps
   #info: GrantInfo

@@ -39,11 +39,23 @@ const OWN_FAILURE_MS = 500
 /** Runs one attempt and releases its lease. If it throws, the attempt has failed. */
 export type Attempt<T> = (lease: Lease) => Promise<T>
 
+export interface JobLoopOptions {
+  /** The longest wait for the runs of others. Undefined if the caller has not chosen one. */
+  readonly waitMs: number | undefined
+  /** How a warning names that option. */
+  readonly waitName: string
+  /** Receives the error of each attempt that is not the last. */
+  readonly onRetry?: (error: unknown, attempt: number) => void
+}
+
 export class JobLoop<T> {
   readonly #deps: JobDeps
   readonly #args: AcquireArgs
   readonly #attempt: Attempt<T>
   readonly #onRetry: (error: unknown, attempt: number) => void
+  readonly #options: JobLoopOptions
+  /** When the wait for the runs of others ends. It starts again after each attempt of this caller. */
+  #waitEndMs = 0
   /** 0 until it has seen one. */
   #window = 0
   /** What this caller's latest attempt threw. */
@@ -51,42 +63,47 @@ export class JobLoop<T> {
   /** The latest failure that the cluster has reported. */
   #failure: JobFailure | null = null
 
-  /** `onRetry` receives the error of each attempt that is not the last. */
-  constructor(
-    deps: JobDeps,
-    args: AcquireArgs,
-    attempt: Attempt<T>,
-    onRetry?: (error: unknown, attempt: number) => void,
-  ) {
+  constructor(deps: JobDeps, args: AcquireArgs, attempt: Attempt<T>, options: JobLoopOptions) {
+    this.#options = options
     this.#deps = deps
     this.#args = args
     this.#attempt = attempt
     this.#onRetry =
-      onRetry ??
+      options.onRetry ??
       ((error, number) =>
         deps.warn(`attempt ${number} of ${args.attempts} of ${args.name} failed: ${formatError(error)}`))
   }
 
   async run(): Promise<RunOnceResult<T>> {
-    const { shutdown, session } = this.#deps
+    const { shutdown, session, clocks } = this.#deps
+    this.#startWait()
     for (let poll = 0; !shutdown.hasBegun; poll++) {
       const got = await this.#acquire()
       if (got instanceof Lease) {
         const ran = await this.#runAttempt(got)
         if (ran !== null) return ran
         poll = 0
+        this.#startWait()
       } else if (this.#isOver(got)) return this.#skipped()
+      // A caller whose own attempt failed may be the only one, so it waits out backoffs and outages.
+      const mayLeave = this.#own === null || (!(got instanceof Lease) && got?.state === 'running')
+      const leftMs = mayLeave ? this.#waitEndMs - clocks.monotonicMs() : Number.POSITIVE_INFINITY
+      if (leftMs <= 0) return { ...this.#skipped(), running: true }
       const pollMs = Math.min(POLL_MS.max, POLL_MS.first * 2 ** poll) * (1 - jitter(session.seed, poll, 0) / 4)
       const retryInMs = got instanceof Lease ? 0 : (got?.retryInMs ?? 0)
       const laterMs = this.#own === null ? 0 : OWN_FAILURE_MS
       const delayMs = retryInMs > 0 && retryInMs <= pollMs + laterMs ? retryInMs + laterMs : pollMs
-      await sleep(this.#deps, delayMs, this.#args.callOptions.signal).catch((error: unknown) => {
+      await sleep(this.#deps, Math.min(delayMs, leftMs), this.#args.callOptions.signal).catch((error: unknown) => {
         if (!shutdown.hasBegun) throw this.#own?.error ?? error
       })
     }
     // A caller that has waited must not look as if the job had been done.
     if (this.#window !== 0) throw this.#own?.error ?? closedError('no')
     return this.#skipped()
+  }
+
+  #startWait(): void {
+    this.#waitEndMs = this.#deps.clocks.monotonicMs() + (this.#options.waitMs ?? Number.POSITIVE_INFINITY)
   }
 
   /** Returns undefined if the holder records nothing, and null if a caller that is waiting got no reply. */
@@ -134,12 +151,20 @@ export class JobLoop<T> {
     if (state === 'succeeded') this.#failure = null
     else if (error !== null) this.#failure = { holder: holder!, error, ...(message !== null && { message }) }
     if (this.#args.attempts === undefined || window === 0) return true
+    if (this.#window === 0 && job.overran) this.#warnOfPileUp()
     this.#window = window
     if (state !== 'failed') return state === 'succeeded'
     throw new JobFailedError(this.#args.name, this.#failure, this.#own?.error)
   }
 
-  #skipped(): RunOnceResult<T> {
+  #warnOfPileUp(): void {
+    const { waitMs, waitName } = this.#options
+    const { name } = this.#args
+    const detail = `waiting for an earlier run of ${name}; set ${waitName}, or such callers pile up while the job is slow`
+    if (waitMs === undefined) warnOnce(this.#deps, `wait of ${name}`, detail)
+  }
+
+  #skipped(): RunOnceResult<T> & { readonly ran: false } {
     const failure = this.#failure
     if (failure === null) return { ran: false, value: undefined }
     // A queue that retries the call would otherwise log only a success.

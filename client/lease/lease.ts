@@ -144,6 +144,13 @@ export class Lease implements AsyncDisposable {
   get slots(): number {
     return this.#grant.info.shared?.slots ?? 1
   }
+  /**
+   * For a partition, how many of its rounds in a row have failed, also on other workers. Otherwise 0. Crashes and outages
+   * count too, so this never justifies dropping a row.
+   */
+  get failedRounds(): number {
+    return this.#grant.failedRounds
+  }
   /** The holder name under which the lease was granted. */
   get holder(): string {
     return this.#grant.info.holder

@@ -59,8 +59,8 @@ export class OutcomeLog {
   #cause: FailureCause | null = null
   #releasedRuns: number | null = null
 
-  constructor({ record, expectEveryMs }: RecordStart) {
-    this.#start = expectEveryMs === undefined ? { record: record! } : { record: record!, expectEveryMs }
+  constructor({ record, expectEveryMs, daemon }: RecordStart) {
+    this.#start = { record: record!, ...(expectEveryMs !== undefined && { expectEveryMs }), ...(daemon && { daemon }) }
   }
 
   /** Whether work ended after the release was sent, as when it releases its own lease. */
@@ -82,6 +82,11 @@ export class OutcomeLog {
     this.#runs++
     this.#failures = 0
     this.#cause = null
+  }
+
+  /** The next failure counts as the first in a row. */
+  startNewCount(): void {
+    this.#failures = 0
   }
 
   failed(cause: FailureCause, times = 1): void {

@@ -40,16 +40,31 @@ export interface RunOnceOptions extends WaitOptions {
    */
   readonly attempts?: number | undefined
   /**
+   * With `attempts`, the longest that this caller waits for the runs of others. Then it is skipped, and its result has
+   * `running`. Set it if a run can outlast the schedule's interval, or callers pile up. Only a caller that is still waiting
+   * can repeat a run whose holder dies.
+   * @defaultValue `Infinity`
+   */
+  readonly wait?: Duration | undefined
+  /**
+   * With `attempts`, the backoff after the first failed run: 1 ms to 1 hour. It doubles with each attempt, up to 30x.
+   * @defaultValue `'1s'`
+   */
+  readonly retryDelay?: Duration | undefined
+  /**
    * The cluster shows the job as overdue when no success is this recent: 1 s to 400 days. Choose the schedule's interval
    * plus the longest run. It applies from the first run until the job's record is deleted.
    */
   readonly expectEvery?: Duration | undefined
 }
 
-/** Whether this call of `runOnce()` ran the work, and what that returned. `failure` is present if it skipped a job whose run had failed. */
+/**
+ * Whether this call of `runOnce()` ran the work, and what that returned. `failure` is present if it skipped a job whose run had
+ * failed, and `running` if its `wait` ended before the job did.
+ */
 export type RunOnceResult<T> =
-  | { readonly ran: true; readonly value: T; readonly failure?: undefined }
-  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure }
+  | { readonly ran: true; readonly value: T; readonly failure?: undefined; readonly running?: undefined }
+  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure; readonly running?: true }
 
 const OPTIONS: KnownOptions<RunOnceOptions> = {
   ...WAIT_OPTIONS,
@@ -58,13 +73,18 @@ const OPTIONS: KnownOptions<RunOnceOptions> = {
   ttl: true,
   holder: true,
   attempts: true,
+  wait: true,
+  retryDelay: true,
   expectEvery: true,
 }
+
+const WAIT_MS_MAX = 365 * 86_400_000
 
 interface RunOnceArgs {
   readonly acquireArgs: AcquireArgs
   readonly workOptions: WorkOptions
   readonly atLeastMs: number
+  readonly waitMs: number | undefined
 }
 
 /** Throws INVALID_ARGUMENT. Without `attempts`, the TTL covers `atLeast`, so that a crash does not cut it short. */
@@ -85,22 +105,36 @@ export function checkRunOnce(deps: AcquireDeps, name: string, options: RunOnceOp
     acquireArgs: asJob(args, atLeastMs, options),
     workOptions: { signal, renewForMs: parseRenewFor(renewFor) },
     atLeastMs,
+    waitMs: checkJobWait(options),
   }
+}
+
+function checkJobWait({ wait, attempts }: RunOnceOptions): number | undefined {
+  if (wait === undefined) return undefined
+  if (attempts === undefined) throw invalidArgument('wait needs attempts; without them, no caller of runOnce waits')
+  return wait === Number.POSITIVE_INFINITY
+    ? wait
+    : checked(() => checkMs(durationMs(wait, 'wait'), 'wait', 0, WAIT_MS_MAX))
 }
 
 /** The acquire of a job. Throws INVALID_ARGUMENT. */
 export function asJob(
   args: AcquireArgs,
   atLeastMs: number,
-  { attempts, expectEvery }: Pick<RunOnceOptions, 'attempts' | 'expectEvery'>,
+  { attempts, retryDelay, expectEvery }: Pick<RunOnceOptions, 'attempts' | 'retryDelay' | 'expectEvery'>,
 ): AcquireArgs {
-  const { attemptsMax, expectEveryMsMin, expectEveryMsMax } = LIMITS
+  const { attemptsMax, expectEveryMsMin, expectEveryMsMax, retryDelayMsMax } = LIMITS
+  if (retryDelay !== undefined && attempts === undefined)
+    throw invalidArgument('retryDelay needs attempts; without them, a failed run is not repeated')
   return checked(() => ({
     ...args,
     record: 'job',
     ...(attempts === undefined
       ? { ttlMs: Math.max(args.ttlMs, atLeastMs) }
       : { attempts: checkInteger(attempts, 'attempts', 1, attemptsMax), atLeastMs }),
+    ...(retryDelay !== undefined && {
+      retryDelayMs: checkMs(durationMs(retryDelay, 'retryDelay'), 'retryDelay', 1, retryDelayMsMax),
+    }),
     ...(expectEvery !== undefined && {
       expectEveryMs: checkMs(durationMs(expectEvery, 'expectEvery'), 'expectEvery', expectEveryMsMin, expectEveryMsMax),
     }),

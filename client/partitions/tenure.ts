@@ -82,8 +82,7 @@ export class Tenure<State> {
   #betweenCalls: BoundedRenewal | null
   /** Null until `setup` has succeeded. */
   #prepared: { readonly state: State; readonly atMs: number } | null = null
-  /** The partition's consecutive failures, and how many of them were in this tenure. */
-  #failures: number
+  /** How many of the partition's consecutive failures were in this tenure. */
   #ownFailures = 0
   #backoffMs: number
   #timing: Timing = 'inTime'
@@ -95,12 +94,12 @@ export class Tenure<State> {
   constructor(deps: AcquireDeps, args: PartitionArgs<State>, owner: TenureOwner, lease: Lease, inherited: Inheritance) {
     this.lease = lease
     this.#inherited = inherited
-    this.#failures = inherited.failures
     this.#backoffMs = inherited.backoffMs
     this.#deps = deps
     this.#args = args
     this.#owner = owner
     this.#grant = Lease.grantOf(lease)
+    this.#grant.failedRounds = inherited.failures
     this.#betweenCalls = renewUntilStopped(deps, this.#grant)
   }
 
@@ -133,7 +132,7 @@ export class Tenure<State> {
   }
   /** Whether the partition's latest round failed, here or elsewhere, or it waits out a backoff. */
   get failing(): boolean {
-    return this.#failures > 0 || this.#backoffMs > 0
+    return this.#grant.failedRounds > 0 || this.#backoffMs > 0
   }
   get failedHere(): boolean {
     return this.#ownFailures > 0
@@ -242,7 +241,7 @@ export class Tenure<State> {
       this.#owner.failed({
         partition,
         token,
-        failures: this.#failures,
+        failures: this.#grant.failedRounds,
         wasHealthy: false,
         cause: TIMEOUT,
         callMs: this.lease.ttlMs,
@@ -280,17 +279,25 @@ export class Tenure<State> {
   }
 
   #callFailed(error: unknown): void {
-    if (this.#sinceCallStartMs >= LONG_CALL_MS) this.#ownFailures = 0
+    if (this.#sinceCallStartMs >= LONG_CALL_MS) {
+      this.#resetFailures()
+      this.#grant.outcomes?.startNewCount()
+    }
     const failed = this.#countFailure(causeOf(error, this.#deps.recordErrorMessages))
     if (this.#ownFailures < FAILURES_MAX) return
     this.end(`is being released, because its work failed ${FAILURES_MAX} times in a row`)
     this.#owner.failed(failed)
   }
 
+  #resetFailures(): void {
+    this.#grant.failedRounds = 0
+    this.#ownFailures = 0
+  }
+
   #countFailure(cause: FailureCause): FailedTenure {
     this.#ownFailures++
     this.#grant.outcomes?.failed(cause)
-    const failures = ++this.#failures
+    const failures = ++this.#grant.failedRounds
     const wasHealthy = failures === this.#ownFailures
     return { partition: this.partition, token: this.token, failures, wasHealthy, cause, callMs: this.#sinceCallStartMs }
   }
@@ -324,8 +331,7 @@ export class Tenure<State> {
   }
 
   #roundSucceeded(ranMs: number): void {
-    this.#failures = 0
-    this.#ownFailures = 0
+    this.#resetFailures()
     this.#grant.outcomes?.succeeded()
     const { partition, token } = this
     if (this.isSliced) this.#owner.sliced({ partition, token, callMs: this.#sinceCallStartMs })

@@ -265,6 +265,8 @@ class Client(_ClientBase):
         holder: str | None = None,
         attempts: int | None = None,
         expect_every: Duration | None = None,
+        wait: Duration | None = None,
+        retry_delay: Duration | None = None,
     ) -> RunResult[T]:
         """Runs a scheduled job in only one of the processes that call this at about the same time. The others skip it.
 
@@ -282,10 +284,15 @@ class Client(_ClientBase):
                 others `JobFailedError`. An interruption is a failed run too, but ends this call at once.
             expect_every: The cluster shows the job as overdue when no success is this recent: 1 s to 400 days. Choose
                 the schedule's interval plus the longest run.
+            wait: With `attempts`, the longest that this caller waits for the runs of others. Then it is skipped, and
+                its result has `running`. Set it if a run can outlast the schedule's interval, or callers pile up. Only
+                a caller that is still waiting can repeat a run whose holder dies. The default is no limit.
+            retry_delay: With `attempts`, the backoff after the first failed run: up to 1 hour, and 1 s by default. It
+                doubles with each attempt, up to 30x.
         """
         call = Callback("the work", work, ["lease"], is_async=False)
         once = partial(run_once, at_least=at_least, renew_for=renew_for, ttl=ttl, holder=holder)
-        once = partial(once, attempts=attempts, expect_every=expect_every)
+        once = partial(once, attempts=attempts, expect_every=expect_every, wait=wait, retry_delay=retry_delay)
         return run(once(self._transport, name, lambda grant: call(Lease(grant))))
 
     def quota(self, name: str) -> Quota:
@@ -455,11 +462,13 @@ class AsyncClient(_ClientBase):
         holder: str | None = None,
         attempts: int | None = None,
         expect_every: Duration | None = None,
+        wait: Duration | None = None,
+        retry_delay: Duration | None = None,
     ) -> RunResult[T]:
         """See `Client.run_once`."""
         call = Callback("the work", work, ["lease"], is_async=True)
         once = partial(run_once, at_least=at_least, renew_for=renew_for, ttl=ttl, holder=holder)
-        once = partial(once, attempts=attempts, expect_every=expect_every)
+        once = partial(once, attempts=attempts, expect_every=expect_every, wait=wait, retry_delay=retry_delay)
         return await once(self._transport, name, lambda grant: call(AsyncLease(grant)))
 
     def quota(self, name: str) -> AsyncQuota:

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Literal, NoReturn, TypedDict
 
+from ._assignable import assignable
 from ._config.checks import Duration, check_name, check_seconds, log, path_of
 from ._config.plain import plain
 from ._leases.outcomes import TIMEOUT, OutcomeLog, Recording, cause_of
@@ -105,6 +106,8 @@ class Grant:
         """Whether a renewal has begun since the last one succeeded."""
         self.outcomes: OutcomeLog | None = None
         """None unless the acquire asked for a record, and the member knew the field."""
+        self.failed_rounds = 0
+        """For a partition: its consecutive failures, under any owner."""
         self._early_renewal_at = -math.inf
         self._finished = False
         self.loop = state.runtime.loop()
@@ -512,6 +515,9 @@ async def _acquire_once(
         if reply.code == "INVALID_ARGUMENT" and call.body and call.body.pop("waitForever"):
             reply = await transport.wait(call, wait_end, target)
     request_id.learn(reply, transport.cluster_id)
+    if reply.rejects("retryDelayMs"):
+        detail = f"cannot run {name} with a retry delay: upgrade every member to 0.7.0 or later"
+        raise LeaseholdError("UPGRADE_PENDING", detail) from reply.error()
     if needs_record and (reply.rejects("record") or reply.rejects("attempts")):
         detail = f"cannot run {name} with attempts: upgrade every member to 0.6.0 or later"
         raise LeaseholdError("UPGRADE_PENDING", detail) from reply.error()
@@ -641,6 +647,14 @@ class _LeaseBase:
     def valid(self) -> bool:
         """Whether any validity is left. Once false, it stays false."""
         return self._grant.usable() > 0
+
+    @assignable
+    def failed_rounds(self) -> int:
+        """For a partition, how many of its rounds in a row have failed, also on other workers. Otherwise 0.
+
+        Crashes and outages count too, so this never justifies dropping a row.
+        """
+        return self._grant.failed_rounds
 
     def check(self) -> None:
         """Raises `LeaseLostError` unless the lease is valid. It sends nothing."""

@@ -7,6 +7,7 @@ another.
 
 from __future__ import annotations
 
+import math
 import os
 import time
 from collections.abc import Awaitable, Callable
@@ -24,7 +25,15 @@ from ._runtime.failures import is_from_signal_handler
 from ._transport.activity import Operation
 from ._transport.backoff import jitter
 from ._transport.transport import Transport
-from .errors import JobFailedError, JobFailure, LeaseHeldError, LeaseholdError, closed_error, is_transient
+from .errors import (
+    InvalidArgumentError,
+    JobFailedError,
+    JobFailure,
+    LeaseHeldError,
+    LeaseholdError,
+    closed_error,
+    is_transient,
+)
 from .lease import Acquisition, Grant, JobHeldError, LeaseOptions
 
 T = TypeVar("T")
@@ -51,7 +60,8 @@ class RunResult(Generic[T]):
 
     def __repr__(self) -> str:
         failure = f", failure={vars(self)['_failure']!r}" if "_failure" in vars(self) else ""
-        return f"RunResult(ran={self.ran!r}, value={self.value!r}{failure})"
+        running = ", running=True" if "_running" in vars(self) else ""
+        return f"RunResult(ran={self.ran!r}, value={self.value!r}{failure}{running})"
 
     @assignable
     def failure(self) -> JobFailure | None:
@@ -61,11 +71,18 @@ class RunResult(Generic[T]):
         """
         return vars(self).get("_failure")
 
+    @assignable
+    def running(self) -> bool:
+        """Whether this call was skipped because its `wait` ended before the job did. It is not a field either."""
+        return "_running" in vars(self)
 
-def _skipped(failure: JobFailure | None) -> RunResult[T]:
+
+def _skipped(failure: JobFailure | None, running: bool = False) -> RunResult[T]:
     result: RunResult[T] = RunResult(ran=False, value=None)
     if failure is not None:
         vars(result)["_failure"] = failure
+    if running:
+        vars(result)["_running"] = True
     return result
 
 
@@ -80,6 +97,8 @@ async def run_once(
     holder: str | None,
     attempts: int | None,
     expect_every: Duration | None,
+    wait: Duration | None,
+    retry_delay: Duration | None,
 ) -> RunResult[T]:
     given = {"at_least": plain(at_least), "ttl": plain(ttl)}
     recording = Recording("job", at_least=check_seconds(at_least, "at_least", 0, DAY))
@@ -88,11 +107,18 @@ async def run_once(
         ttl = max(ttl, recording.at_least)  # So that a crash does not cut `at_least` short.
     else:
         recording.attempts = check_integer(attempts, "attempts", 1, _ATTEMPTS_MAX)
+    if attempts is None and wait is not None:
+        raise InvalidArgumentError("wait needs attempts; without them, no caller of run_once waits")
+    if attempts is None and retry_delay is not None:
+        raise InvalidArgumentError("retry_delay needs attempts; without them, a failed run is not repeated")
+    if retry_delay is not None:
+        recording.retry_delay = check_seconds(retry_delay, "retry_delay", 0.001, 3600)
+    wait = None if wait is None else check_seconds(wait, "wait")
     if expect_every is not None:
         recording.expect_every = check_seconds(expect_every, "expect_every", 1, 400 * DAY)
     job_name = check_name(name)
     _warn_of_milliseconds(transport, job_name, given)
-    job = _Job(transport, name, {"ttl": ttl, "holder": holder}, recording, work, renew_for)
+    job = _Job(transport, name, {"ttl": ttl, "holder": holder}, recording, work, renew_for, wait)
     return await transport.activity.track(Operation("job", job_name), job.run)
 
 
@@ -105,6 +131,7 @@ class _Job(Generic[T]):
         recording: Recording,
         work: Callable[[Grant], Awaitable[T]],
         renew_for: float,
+        wait: float | None,
     ) -> None:
         self._transport, self._activity, self._pid = transport, transport.activity, os.getpid()
         self._name, self._recording, self._work, self._renew_for = plain(name), recording, work, renew_for
@@ -113,6 +140,18 @@ class _Job(Generic[T]):
         self._failure: JobFailure | None = None  # The latest that the cluster has reported.
         self._polls = 0  # Since this caller's latest attempt.
         self._has_warned_of_outage = False
+        self._wait = wait
+        self._start_wait()
+
+    def _start_wait(self) -> None:
+        """The wait for the runs of others starts again after each attempt of this caller."""
+        self._wait_end = time.monotonic() + (math.inf if self._wait is None else self._wait)
+        self._is_running_elsewhere = False
+
+    def _wait_left(self) -> float:
+        """A caller whose own attempt failed may be the only one, so it waits out backoffs and outages."""
+        may_leave = self._own_error is None or self._is_running_elsewhere
+        return self._wait_end - time.monotonic() if may_leave else math.inf
 
     async def run(self) -> RunResult[T]:
         try:
@@ -120,6 +159,8 @@ class _Job(Generic[T]):
             while not self._activity.draining:
                 if isinstance(result := await self._run_or_skip(), RunResult):
                     return result
+                if self._wait_left() <= 0:
+                    return _skipped(self._failure, running=True)
                 await self._pause(retry_in=result)
             if self._recording.window:  # A caller that has waited must not look as if the job had been done.
                 raise self._own_error or closed_error()
@@ -132,6 +173,7 @@ class _Job(Generic[T]):
 
     async def _run_or_skip(self) -> RunResult[T] | float:
         """One acquire. Without a result, it returns the seconds until this caller may run the job, or 0 if unknown."""
+        self._is_running_elsewhere = False
         try:
             grant = await self._acquisition.acquire()
         except LeaseHeldError as held:
@@ -161,7 +203,11 @@ class _Job(Generic[T]):
             self._failure = JobFailure(job["holder"], job["error"], job["message"])
         if self._recording.attempts is None or job["window"] == 0:
             return True
-        self._recording.window = job["window"]
+        is_late = self._recording.window == 0 and job.get("overran")
+        if is_late and self._wait is None and _is_first(self._transport, self._name, "wait"):
+            message = "waiting for an earlier run of %s; set wait, or such callers pile up while the job is slow"
+            log.warning(message, self._name)
+        self._recording.window, self._is_running_elsewhere = job["window"], job["state"] == "running"
         if job["state"] == "failed":
             raise JobFailedError(self._name, self._failure) from self._own_error
         return bool(job["state"] == "succeeded")
@@ -169,7 +215,7 @@ class _Job(Generic[T]):
     async def _pause(self, retry_in: float) -> None:
         poll = min(_POLL_MAX, _POLL_FIRST * 2 ** min(self._polls, 16)) * jitter.uniform(0.75, 1)
         later = 0.0 if self._own_error is None else _OWN_FAILURE_DELAY
-        end = time.monotonic() + (retry_in + later if 0 < retry_in <= poll + later else poll)
+        end = time.monotonic() + min(retry_in + later if 0 < retry_in <= poll + later else poll, self._wait_left())
         self._polls += 1
         while not (self._activity.draining or self._transport.closed) and (left := end - time.monotonic()) > 0:
             await self._transport.runtime.sleep(min(left, _TICK))
@@ -197,6 +243,7 @@ class _Job(Generic[T]):
                 raise
             await self._acquisition.abandon()
             self._own_error, self._polls = error, 0
+            self._start_wait()
             log.warning("attempt %d of %d of %s failed", attempt, recording.attempts, self._name, exc_info=error)
             return 0.0
 

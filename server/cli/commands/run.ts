@@ -9,6 +9,7 @@ import { command } from '../framework/command.js'
 import { parseWait } from '../framework/value-parsers.js'
 
 const isExpectEvery = (ms: number): boolean => ms >= LIMITS.expectEveryMsMin && ms <= LIMITS.expectEveryMsMax
+const isRetryDelay = (ms: number): boolean => ms >= 1 && ms <= LIMITS.retryDelayMsMax
 
 export const run = command({
   name: 'run',
@@ -30,6 +31,16 @@ export const run = command({
       max: LIMITS.attemptsMax,
       help: 'with --at-least: the command is safe to repeat, so run it until it succeeds, at most N times among all callers',
     },
+    'retry-delay': {
+      type: 'string',
+      format: 'duration',
+      help: 'with --attempts: the first backoff, up to 1h, which doubles up to 30x (default: 1s)',
+    },
+    'wait-for-run': {
+      type: 'string',
+      format: 'duration',
+      help: "with --attempts: exit 0 if another caller's run has not ended within this time (default: no limit)",
+    },
     'expect-every': {
       type: 'string',
       format: 'duration',
@@ -43,10 +54,22 @@ export const run = command({
     'cert-key': clientFlags['cert-key'],
     'tls-server-name': clientFlags['tls-server-name'],
   },
-  validate: ({ attempts, wait, slots, 'at-least': atLeast, 'expect-every': expectEvery }) =>
+  validate: ({
+    attempts,
+    wait,
+    slots,
+    'at-least': atLeast,
+    'expect-every': expectEvery,
+    'retry-delay': retryDelay,
+    'wait-for-run': waitForRun,
+  }) =>
     failedChecks({
       '--attempts needs --at-least': attempts !== undefined && atLeast === undefined,
-      '--attempts cannot be combined with --wait': attempts !== undefined && parseWait(wait) > 0,
+      '--retry-delay needs --attempts': retryDelay !== undefined && attempts === undefined,
+      '--wait-for-run needs --attempts': waitForRun !== undefined && attempts === undefined,
+      [`--retry-delay expects a duration from 1ms to 1h, got "${retryDelay}"`]:
+        retryDelay !== undefined && !isRetryDelay(parseDuration(retryDelay)),
+      '--attempts cannot be combined with --wait; use --wait-for-run': attempts !== undefined && parseWait(wait) > 0,
       '--attempts cannot be combined with --slots': attempts !== undefined && slots > 1,
       [`--expect-every expects a duration from 1s to 400d, got "${expectEvery}"`]:
         expectEvery !== undefined && !isExpectEvery(parseDuration(expectEvery)),
@@ -65,14 +88,19 @@ export const run = command({
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')
     const atLeastMs = settings['at-least'] === undefined ? 0 : parseDuration(settings['at-least'], 'at-least')
-    const expectEvery = settings['expect-every']
+    const msOf = (flag: 'expect-every' | 'retry-delay' | 'wait-for-run') => {
+      const text = settings[flag]
+      return text === undefined ? undefined : parseDuration(text, flag)
+    }
     return hold({
       name,
       ttlMs: parseDuration(settings.ttl, 'ttl'),
       waitMs: parseWait(settings.wait),
       atLeastMs,
       attempts: settings.attempts,
-      expectEveryMs: expectEvery === undefined ? undefined : parseDuration(expectEvery, 'expect-every'),
+      expectEveryMs: msOf('expect-every'),
+      retryDelayMs: msOf('retry-delay'),
+      waitForRunMs: msOf('wait-for-run'),
       skipHeld: settings['skip-held'],
       holder: settings.holder ?? defaultName(),
       priority: settings.priority,

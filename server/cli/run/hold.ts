@@ -72,8 +72,15 @@ export async function hold(options: RunOptions): Promise<number> {
 }
 
 function jobOptions(options: RunOptions, { signal }: Interruption): JobOptions {
-  const { ttlMs, waitMs, holder, priority, slots, atLeastMs, attempts, expectEveryMs } = options
-  return { ttl: ttlMs, wait: waitMs, holder, priority, slots, signal, atLeastMs, attempts, expectEvery: expectEveryMs }
+  const { ttlMs, waitMs, holder, priority, slots, atLeastMs, attempts, waitForRunMs } = options
+  const job = {
+    atLeastMs,
+    attempts,
+    waitForRunMs,
+    retryDelay: options.retryDelayMs,
+    expectEvery: options.expectEveryMs,
+  }
+  return { ttl: ttlMs, wait: waitMs, holder, priority, slots, signal, ...job }
 }
 
 async function runOnce(options: RunOptions, context: RunContext): Promise<ExitStatus> {
@@ -104,7 +111,8 @@ async function runWithAttempts(options: RunOptions, context: RunContext): Promis
     if (!isLast && !isCutShort) throw new AttemptFailed()
     return status.code === 0 ? exitedWith(EXIT_RUN.jobFailed) : status
   }
-  const { value } = await context.client.runJob(name, jobOptions(options, context.interruption), attempt, warn)
+  const { value, running } = await context.client.runJob(name, jobOptions(options, context.interruption), attempt, warn)
+  if (running) warn(`skipped ${name}, which is still running after --wait-for-run`)
   return value ?? exitedWith(0)
 }
 

@@ -13,6 +13,9 @@ export interface RunOptions {
   readonly atLeastMs: number
   /** The most runs for one scheduled time, among all callers. Undefined if a failed run is not repeated. */
   readonly attempts: number | undefined
+  readonly retryDelayMs: number | undefined
+  /** The longest wait for the runs of other callers. Undefined for no limit. */
+  readonly waitForRunMs: number | undefined
   readonly expectEveryMs: number | undefined
   /** Whether to exit 0 if the lease is already held. */
   readonly skipHeld: boolean

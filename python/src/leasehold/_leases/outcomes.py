@@ -92,6 +92,7 @@ class Recording:
     expect_every: float | None = None
     attempts: int | None = None
     at_least: float = 0.0
+    retry_delay: float | None = None
     window: int = 0
     """With `attempts`, the only window in which the job may run. 0 until the caller has seen one."""
 
@@ -99,7 +100,8 @@ class Recording:
         return {"record": self.kind, "expectEveryMs": self.expect_every and round(self.expect_every * 1000)}
 
     def attempt_fields(self) -> dict[str, Any]:
-        return {"attempts": self.attempts, "atLeastMs": round(self.at_least * 1000), "window": self.window or None}
+        fields = {"attempts": self.attempts, "atLeastMs": round(self.at_least * 1000), "window": self.window or None}
+        return {**fields, "retryDelayMs": self.retry_delay and round(self.retry_delay * 1000)}
 
 
 @dataclass(frozen=True)
@@ -149,9 +151,10 @@ class OutcomeLog:
     def succeeded(self) -> None:
         self._totals = (self._totals[0] + 1, 0, None)
 
-    def failed(self, cause: Cause, times: int = 1) -> None:
+    def failed(self, cause: Cause, times: int = 1, starts_count: bool = False) -> None:
+        """With `starts_count`, it is the first failure in a row."""
         runs, failures, _ = self._totals
-        self._totals = (runs + times, failures + times, cause)
+        self._totals = (runs + times, times if starts_count else failures + times, cause)
 
     def for_renewal(self) -> dict[str, Any]:
         """Repeating the start claims an offer's record, and restores one that was deleted or had no room."""

@@ -104,8 +104,8 @@ class Tenure:
         self._call_began: Literal["under the lease", "after the lease"] | None = None
         self._has_called = False  # The current step has called `setup` or the work.
         self._inherited = inherited
-        self._failures = inherited.failures  # The partition's consecutive failures.
-        self._own_failures = 0  # How many of them were in this tenure.
+        self.grant.failed_rounds = inherited.failures
+        self._own_failures = 0  # How many of those were in this tenure.
         self._backoff_end: float | None = time.monotonic() + inherited.backoff  # None once it is over.
         self._backoff = inherited.backoff  # What was left of it at the last check.
         self._timing: _Timing = "in time"
@@ -151,7 +151,7 @@ class Tenure:
     @property
     def failing(self) -> bool:
         """Whether the partition's latest round failed, here or elsewhere, or it waits out a backoff."""
-        return self._failures > 0 or self._backoff > 0
+        return self.grant.failed_rounds > 0 or self._backoff > 0
 
     @property
     def call_seconds(self) -> float:
@@ -236,21 +236,21 @@ class Tenure:
     def _call_failed(self, error: Exception) -> None:
         cause = cause_of(error, self.grant.transport.record_error_messages)
         with lock():
-            if time.monotonic() - self._call_started_at >= _LONG_CALL:
-                self._own_failures = 0
-            failed = self._count_failure(cause)
+            failed = self._count_failure(cause, starts_count=time.monotonic() - self._call_started_at >= _LONG_CALL)
             if self._own_failures >= _FAILURES_MAX:
                 self.end()
                 self._worker.failed(failed)
 
-    def _count_failure(self, cause: Cause) -> FailedTenure:
-        self._failures += 1
+    def _count_failure(self, cause: Cause, starts_count: bool = False) -> FailedTenure:
+        if starts_count:
+            self.grant.failed_rounds = self._own_failures = 0
+        self.grant.failed_rounds += 1
         self._own_failures += 1
         if self.grant.outcomes is not None:
-            self.grant.outcomes.failed(cause)
-        was_healthy = self._failures == self._own_failures
+            self.grant.outcomes.failed(cause, starts_count=starts_count)
+        was_healthy = self.grant.failed_rounds == self._own_failures
         took = time.monotonic() - self._call_started_at
-        return FailedTenure(self.partition, self.grant.token, self._failures, was_healthy, cause, took)
+        return FailedTenure(self.partition, self.grant.token, self.grant.failed_rounds, was_healthy, cause, took)
 
     async def _attempt(self, step: Callable[[], Awaitable[None]]) -> None:
         """Passes the step's exception to the worker."""
@@ -304,7 +304,9 @@ class Tenure:
         self._worker.report(LeaseholdError("LIMIT_REACHED", detail), self.partition)
         if are_own:  # Another worker may be able to run it.
             grant = self.grant
-            self._worker.failed(FailedTenure(self.partition, grant.token, self._failures, False, TIMEOUT, grant.ttl))
+            self._worker.failed(
+                FailedTenure(self.partition, grant.token, grant.failed_rounds, False, TIMEOUT, grant.ttl)
+            )
 
     async def _step(self) -> None:
         """Runs `setup` until it has succeeded, and then one round at a time."""
@@ -355,7 +357,7 @@ class Tenure:
         self.is_idle = decision == "idle"
         if self._timing != "timed out" and not self._worker.forked:
             with self._worker.gate, lock():
-                self._failures = self._own_failures = 0
+                self.grant.failed_rounds = self._own_failures = 0
                 self.grant.log_success()
                 if self.is_sliced:
                     self._worker.sliced(self.partition, self.grant.token, time.monotonic() - self._call_started_at)
