@@ -31,7 +31,16 @@ const acquire: Unset<Main.AcquireOptions> = { ...tryAcquire, wait: _, priority: 
 const run: Unset<Main.RunOptions> = { renewFor: _ }
 const withLease: Unset<Main.WithLeaseOptions> = { ...acquire, ...run }
 const lead: Unset<Main.LeadOptions> = { ...acquire, min: _, onError: _, renewFor: _ }
-const runOnce: Unset<Main.RunOnceOptions> = { ...wait, ...run, ttl: _, holder: _, attempts: _, expectEvery: _ }
+const runOnce: Unset<Main.RunOnceOptions> = {
+  ...wait,
+  ...run,
+  ttl: _,
+  holder: _,
+  attempts: _,
+  wait: _,
+  retryDelay: _,
+  expectEvery: _,
+}
 const partitions: Unset<Main.PartitionOptions> = {
   concurrency: _,
   ...run,
