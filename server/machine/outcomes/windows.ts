@@ -39,10 +39,14 @@ export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }:
 const backoffMsOf = ({ retryDelayMs, attempts }: AttemptWindow): number =>
   (retryDelayMs || RETRY_DELAY_MS) * Math.min(BACKOFF_FACTOR_MAX, 2 ** (attempts - 1))
 
-/** Whether the window has attempts left, but no caller has come for the next in time. `wallMs` is the reader's clock. */
-export function isAbandoned({ window, keptToken, endedAtMs }: OutcomeRecord, wallMs: number): boolean {
+/**
+ * Whether the window has attempts left, but no caller has come for the next in time. `wallMs` is the reader's clock. For a
+ * record without runs, only the end of its kept grant shows that, as on a member of 0.6.0.
+ */
+export function isAbandoned({ window, keptToken, endedAtMs, recentRuns }: OutcomeRecord, wallMs: number): boolean {
   if (window?.state !== 'retrying') return false
-  return keptToken === 0 || wallMs > endedAtMs + backoffMsOf(window) + OTHERS_FIRST_MS + CALLERS_MS
+  if (keptToken === 0) return true
+  return recentRuns !== null && wallMs > endedAtMs + backoffMsOf(window) + OTHERS_FIRST_MS + CALLERS_MS
 }
 
 /** How many attempts of the open window have failed, if it is still being retried. Otherwise 0. */

@@ -220,7 +220,8 @@ t.test('a record from before format 8 keeps its rules until its next run', async
     [4, [], 'failing', 'failing'],
   )
   f.execute(jobDelete('other'))
-  f.pass(1_000)
+  f.pass(60_000)
+  t.equal(f.job('j').window?.state, 'retrying', 'for as long as its lease is kept')
   f.start('j', RETRIED, 'b')
   t.same([f.runs('j'), f.job('j').status], [['running'], 'ok'])
 })
