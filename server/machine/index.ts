@@ -1,3 +1,4 @@
+/** What the state machine offers to other modules. */
 export type { AccessView } from './access.js'
 export type { Fingerprint } from './allowances/recent-requests.js'
 export { bootstrapEntry } from './cluster/bootstrap-entry.js'

@@ -5,13 +5,12 @@
  * report changes both.
  */
 import { LIMITS, RUNS_FORMAT } from '@leasehold/protocol'
-import type { State } from '../state.js'
 import type { OutcomeRecord, Run } from './record.js'
 
 /** Call when the record has a new grant. Partitions keep no runs. */
-export function addRun(state: State, record: OutcomeRecord): void {
+export function addRun(record: OutcomeRecord, format: number): void {
   const { kind, token, holder, startedAtMs } = record
-  if (state.meta.row.format < RUNS_FORMAT || (kind !== 'job' && kind !== 'leader')) return
+  if (format < RUNS_FORMAT || (kind !== 'job' && kind !== 'leader')) return
   const run: Run = { token, holder, startedAtMs, endedAtMs: 0, attempt: 0, result: 'running', error: null }
   record.recentRuns = [...(record.recentRuns ?? []), run].slice(-LIMITS.recentRunsMax)
 }

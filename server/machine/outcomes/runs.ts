@@ -80,7 +80,7 @@ export function startRun(state: State, lease: Lease, start: RecordStart): Outcom
     record.runs = 0
     record.startedAtMs = wallMs
     declare(record, start)
-    addRun(state, record)
+    addRun(record, state.meta.row.format)
   })
   return record
 }
