@@ -31,6 +31,7 @@ const REQUESTS = [
   ['lifetime of an expiring API key', time(L.keyTtlMsMax)],
   ['`slots`', count(L.slotsMax)],
   ['`attempts`', count(L.attemptsMax)],
+  ['`retryDelay`', time(L.retryDelayMsMax)],
   ['`expectEvery`', `${time(L.expectEveryMsMin)} to ${time(L.expectEveryMsMax)}`],
   ['holders in one read', count(L.holdersPerReadMax)],
   ['rows per page', count(L.pageMax)],
@@ -73,6 +74,7 @@ const CAPACITY = [
 
 const OUTCOMES = [
   ['records per cluster', count(L.outcomeRecordsMax)],
+  ['runs of a job, or terms of a leader', count(L.recentRunsMax)],
   ['age since the last change', `${time(L.outcomeKeptMs)}, or ${time(2 * L.outcomeKeptMs)} after a failure`],
 ]
 
