@@ -1,5 +1,5 @@
 /**
- * The bytes of formats 2 to 7, for every request, log record and reply. A release wrote or accepted each vector in
+ * The bytes of formats 2 to 8, for every request, log record and reply. A release wrote or accepted each vector in
  * golden.json up to format 5. If one fails, fix the product: a vector never changes.
  */
 import { readFileSync } from 'node:fs'

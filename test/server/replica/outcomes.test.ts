@@ -1,5 +1,5 @@
 /** Outcome records survive restarts and snapshots, and wait for their format. */
-import { type ClientCommand, ERRORS, logIndex, OK, OP, OUTCOME_FORMAT } from '@leasehold/protocol'
+import { type ClientCommand, ERRORS, logIndex, OK, OP, OUTCOME_FORMAT, RUNS_FORMAT } from '@leasehold/protocol'
 import t from '#tap'
 import { tokenOf } from '../../support/replies.js'
 import { startCluster } from './support/cluster.js'
@@ -55,4 +55,16 @@ t.test('a held format logs nothing about outcomes', async (t) => {
   t.equal((await member.call(release('held', token))).code, OK)
   const events = await assertSameHistory(t, cluster)
   t.strictSame([events.map(({ type }) => type), member.machine.outcomeRecordCount], [['granted', 'released'], 0])
+})
+
+t.test('a format that is held at 7 logs neither a daemon nor a retry delay, and keeps no runs', async (t) => {
+  const cluster = await startCluster(3, 1, { holdFormat: RUNS_FORMAT - 1 })
+  const [member] = cluster.followers
+  const token = tokenOf(await member.call(acquire('held', 'h', { record: 'job' })))
+  const daemon = { record: 'job', daemon: true }
+  for (const command of [acquire('j', 'h', daemon), { ...renew('held', token), ...daemon } as ClientCommand])
+    t.equal((await member.call(command)).code, ERRORS.INVALID_ARGUMENT.wire)
+  const delayed = acquire('j', 'h', { record: 'job', attempts: 2, retryDelayMs: 1 })
+  t.equal((await member.call(delayed)).code, ERRORS.UPGRADE_PENDING.wire)
+  t.strictSame([member.machine.outcomeRecordCount, member.machine.runs('held')], [1, []])
 })

@@ -6,7 +6,7 @@ import { tokenOf } from '../../../support/replies.js'
 import { acquire, history, release } from './commands.js'
 
 const HOUR_MS = 3_600_000
-const ATTEMPTS = { record: 'job', attempts: 2, atLeastMs: HOUR_MS, expectEveryMs: HOUR_MS }
+const ATTEMPTS = { record: 'job', attempts: 2, atLeastMs: HOUR_MS, expectEveryMs: HOUR_MS, retryDelayMs: 2_000 }
 
 export const failing = (name: string, token: number): ClientCommand =>
   ({ ...release(name, token), runs: 1, failures: 1, error: 'TypeError', message: 'é' }) as ClientCommand
@@ -28,7 +28,8 @@ const rowsOf = ({ machine }: MemoryMember) => {
 async function outcomesOf(member: MemoryMember) {
   await member.cluster.until(member.replica.readBarrier())
   const events = await member.cluster.until(history(member))
-  return { rows: rowsOf(member), outcomes: events.flatMap(({ outcome }) => outcome?.error ?? []) }
+  const runs = member.machine.runs('job')
+  return { rows: rowsOf(member), runs, outcomes: events.flatMap(({ outcome }) => outcome?.error ?? []) }
 }
 
 export async function writeOutcomes(member: MemoryMember) {
@@ -37,6 +38,9 @@ export async function writeOutcomes(member: MemoryMember) {
   await member.call(
     hang('group', tokenOf(await member.call(acquire('group', 'a', { record: 'partition', ttlMs: 100 })))),
   )
+  await member.call(acquire('daemon', 'a', { record: 'job', daemon: true, ttlMs: HOUR_MS }))
+  await member.call(acquire('deleted', 'a', { ...ATTEMPTS, ttlMs: HOUR_MS }))
+  await member.call({ op: OP.jobDelete, principal: 'h', name: 'deleted' })
   await member.cluster.advance(3_000)
   return { window, ...(await outcomesOf(member)) }
 }
@@ -45,13 +49,18 @@ export async function writeOutcomes(member: MemoryMember) {
 export async function assertOutcomes(
   t: Test,
   member: MemoryMember,
-  { window, rows }: Awaited<ReturnType<typeof writeOutcomes>>,
+  { window, rows, runs }: Awaited<ReturnType<typeof writeOutcomes>>,
 ): Promise<void> {
-  t.equal(rows.size, 2)
-  t.strictSame(await outcomesOf(member), { rows, outcomes: ['TypeError', 'hang'] })
+  t.equal(rows.size, 4)
+  t.strictSame(await outcomesOf(member), { rows, runs, outcomes: ['TypeError', 'hang'] })
   const retry = acquire('job', 'b', { ...ATTEMPTS, window })
   const { token, recorded } = GRANTED.decode((await member.call(retry)).fields)
   t.has(recorded, { window, attempt: 2, failures: 1 })
   await member.call(failing('job', token))
   t.has(HELD.decode((await member.call(retry)).fields).job, { state: 'failed', holder: 'b', message: 'é' })
+  const failed = { result: 'failed', error: 'TypeError' }
+  t.match(member.machine.runs('job'), [
+    { ...failed, token, holder: 'b', attempt: 2 },
+    { ...failed, token: window, holder: 'a', attempt: 1 },
+  ])
 }
