@@ -64,7 +64,7 @@ function explainStalls(reason: LossReason, ttlMs: number, renewals: RenewalStatu
   const { renewer, error } = renewals
   if (totalMs === 0 || totalMs < ttlMs * STALLED_SHARE) return null
   const blocked = `The event loop was blocked for at least ${totalMs} ms since the last renewal, and for ${longestMs} ms at once`
-  const advice = `keep synchronous steps under ${Math.floor(ttlMs / 20)} ms (a twentieth of ttl) and await ensure() between them, or use a worker thread`
+  const advice = `keep synchronous steps under ${Math.floor(ttlMs / 20)} ms (a twentieth of ttl) and await ensure() between them, use a worker thread, or raise ttl (${ttlMs} ms)`
   // Once `renewFor` has passed, shorter steps alone would not have kept the lease.
   if (renewer !== null && renewer.leftMs() <= 0) return `${renewer.explain(reason)}. ${blocked}: ${advice}`
   return `${blocked}: ${advice}${error === null ? '' : `. The last renewal failed: ${error.message}`}`

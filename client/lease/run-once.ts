@@ -2,7 +2,7 @@
 
 import { checkInteger, checkMs, type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { checked, invalidArgument, type JobFailure } from '../errors.js'
-import { WAIT_OPTIONS } from '../rpc/call-options.js'
+import { parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import { type KnownOptions, rejectUnknownOptions, warnOnce } from '../util/unknown-options.js'
 import { type AcquireArgs, type AcquireDeps, checkAcquire } from './acquire.js'
@@ -23,7 +23,8 @@ export interface RunOnceOptions extends WaitOptions {
    */
   readonly renewFor?: Duration | undefined
   /**
-   * How long the lease outlasts a crash: 100 ms to 1 day. Without `attempts`, a longer `atLeast` replaces it.
+   * How long the lease outlasts a crash: 100 ms to 1 day. Without `attempts`, a longer `atLeast` replaces it. With
+   * them, it must also outlast any step that blocks the event loop.
    * @defaultValue `'10s'`
    */
   readonly ttl?: Duration | undefined
@@ -42,7 +43,7 @@ export interface RunOnceOptions extends WaitOptions {
   /**
    * With `attempts`, the longest that this caller waits for the runs of others. Then it is skipped, and its result has
    * `running`. Set it if a run can outlast the schedule's interval, or callers pile up. Only a caller that is still waiting
-   * can repeat a run whose holder dies.
+   * can repeat a run whose holder dies. In an outage, the last request can take up to `timeout` longer.
    * @defaultValue `Infinity`
    */
   readonly wait?: Duration | undefined
@@ -78,8 +79,6 @@ const OPTIONS: KnownOptions<RunOnceOptions> = {
   expectEvery: true,
 }
 
-const WAIT_MS_MAX = 365 * 86_400_000
-
 interface RunOnceArgs {
   readonly acquireArgs: AcquireArgs
   readonly workOptions: WorkOptions
@@ -112,9 +111,7 @@ export function checkRunOnce(deps: AcquireDeps, name: string, options: RunOnceOp
 function checkJobWait({ wait, attempts }: RunOnceOptions): number | undefined {
   if (wait === undefined) return undefined
   if (attempts === undefined) throw invalidArgument('wait needs attempts; without them, no caller of runOnce waits')
-  return wait === Number.POSITIVE_INFINITY
-    ? wait
-    : checked(() => checkMs(durationMs(wait, 'wait'), 'wait', 0, WAIT_MS_MAX))
+  return parseWaitMs(wait, 'wait')
 }
 
 /** The acquire of a job. Throws INVALID_ARGUMENT. */

@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 import errno
 import json
+import math
 import pickle
 import signal
 import socket
@@ -22,6 +23,7 @@ from test_partitions import expire
 from leasehold import AsyncClient, Client, JobFailedError, JobFailure, LeaseLostError, RunResult
 from leasehold._leases import lead as _lead
 from leasehold._leases.outcomes import Cause, cause_of
+from leasehold.run_once import _Job
 
 NEW_FIELDS = {"record", "expectEveryMs", "attempts", "atLeastMs", "window", "runs", "failures", "error", "message"}
 
@@ -145,6 +147,12 @@ class Jobs(OutcomeCase):
         for option, values in {"attempts": [0, 101, 2.0, True], "expect_every": [0.5, "401d"]}.items():
             for value in values:
                 self.assertIn(option, str(self.fails("INVALID_ARGUMENT", self.once, self.fail, **{option: value})))
+        for option, values in {"wait": [-1, math.nan, "5", True], "retry_delay": [0, 3601, math.inf, "5"]}.items():
+            for value in values:
+                error = self.fails("INVALID_ARGUMENT", self.once, self.fail, attempts=2, **{option: value})
+                self.assertIn(f"{option} must be", str(error))
+            error = self.fails("INVALID_ARGUMENT", self.once, self.fail, **{option: 1})
+            self.assertIn(f"{option} needs attempts", str(error))
 
 
 class Attempts(OutcomeCase):
@@ -182,8 +190,37 @@ class Attempts(OutcomeCase):
         self.fails("JOB_FAILED", self.once, self.fail, attempts=2)
 
     def test_a_waiter_opens_no_window_after_a_run_that_outlasts_at_least(self):
-        self.once(lambda lease: self.start_waiter(self.fail, attempts=2), attempts=2, at_least=0)
+        self.once(lambda lease: self.start_waiter(self.fail, attempts=2, wait=600), attempts=2, at_least=0)
         self.assertFalse(self.waiter.result(HANG))
+
+    def test_a_wait_that_ends_gives_a_result_that_compares_as_before(self):
+        outer = self.once(lambda lease: self.once(self.fail, attempts=2, wait=0), attempts=2, wait=math.inf)
+        result = pickle.loads(pickle.dumps(outer.value))
+        self.assertEqual((outer.running, result.running, result), (False, True, RunResult(False, None)))
+        self.assertEqual(repr(result), "RunResult(ran=False, value=None, running=True)")
+
+    def test_a_wait_can_end_in_an_outage(self):
+        def handle(request):
+            return problem(503, "NO_QUORUM") if "window" in body_of(request) else forward(self.member, request)
+
+        def pause(job, retry_in, real=_Job._pause):
+            job._wait_end = time.monotonic()
+            client._transport.timeout = 0.05
+            return real(job, retry_in)
+
+        client = self.connect(Stub(self, handle, close_after_response=True).url)
+        with mock.patch.object(_Job, "_pause", pause), self.assertLogs("leasehold") as logs:
+            outer = self.once(lambda _: client.run_once(self.name, fail, at_least=1, attempts=2, wait=600), attempts=2)
+        self.assertTrue(outer.value.running)
+        self.assertIn("still waiting for the job", logs.output[0])
+
+    def test_the_limits_of_retry_delay_are_sent_in_milliseconds(self):
+        proxy = Stub(self, lambda request: forward(self.member, request), close_after_response=True)
+        self.client = self.connect(proxy.url)
+        for delay in None, 0.001, "1h":
+            self.assertTrue(self.once(lambda lease: None, at_least=0, attempts=2, retry_delay=delay))
+        sent = [body_of(one).get("retryDelayMs", "none") for one in proxy.requests if "attempts" in body_of(one)]
+        self.assertEqual(sent, ["none", 1, 3_600_000])
 
     def test_an_interruption_is_a_failure_that_this_caller_does_not_repeat(self):
         class SoftTimeLimitExceeded(Exception):
@@ -343,6 +380,20 @@ class OlderClusters(Case):
         member = Member("--hold-format", "6")
         self.addCleanup(member.kill)
         self.check_released_features(member.ready().url)
+
+    def test_at_format_7_only_retry_delay_needs_an_upgrade(self):
+        member = Member("--hold-format", "7")
+        self.addCleanup(member.kill)
+        client, options = self.connect(member.ready().url), {"at_least": 0, "attempts": 2, "wait": 1}
+        self.assertTrue(client.run_once(self.name, lambda lease: None, **options))
+        error = self.fails("UPGRADE_PENDING", client.run_once, self.name, self.fail, retry_delay=5, **options)
+        self.assertIn("needs format 8", str(error))
+
+    def test_a_member_that_rejects_retry_delay(self):
+        member = Stub(self, lambda _: problem(400, "INVALID_ARGUMENT", detail='unknown field: "retryDelayMs"'))
+        run_once = self.connect(member.url).run_once
+        error = self.fails("UPGRADE_PENDING", run_once, self.name, self.fail, at_least=0, attempts=2, retry_delay=5)
+        self.assertIn("with a retry delay: upgrade every member to 0.7.0", str(error))
 
     def test_a_failover_to_an_older_member_keeps_and_releases_the_lease(self):
         failed_over = threading.Event()

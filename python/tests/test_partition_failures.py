@@ -15,6 +15,7 @@ from support import HANG, ROOT, Stub, forward, response, until
 from test_partitions import PartitionCase, expire
 
 from leasehold._leases.outcomes import TIMEOUT, OutcomeLog
+from leasehold._partitions import tenure
 from leasehold._partitions.backoffs import error_backoff, hang_backoff
 from leasehold._partitions.group import Group
 from leasehold._partitions.health import FailedTenure, Health
@@ -74,6 +75,20 @@ class Failures(FailureCase):
 
         self.start(work, count=1).done.result(HANG)
         self.assertEqual(len(tokens), 1)
+
+    def test_a_round_that_raises_after_5_minutes_starts_a_new_count_also_in_the_record(self):
+        counts, tokens = [], []
+
+        def work(partition, lease, ending, state):
+            counts.append(lease.failed_rounds)
+            tokens.append(lease.token)
+            tenure._LONG_CALL = 0 if len(counts) == 5 else math.inf
+            return "stop" if len(counts) == 8 else refuse()
+
+        self.assertEqual(tenure._LONG_CALL, 300)
+        with mock.patch.object(tenure, "_LONG_CALL"):
+            self.start(work, count=1).done.result(HANG)
+        self.assertEqual((counts, len(set(tokens))), ([0, 1, 2, 3, 4, 1, 2, 3], 3))
 
     def test_a_broken_worker_leaves_its_partitions_to_a_healthy_one(self):
         async def async_refuse(*_):

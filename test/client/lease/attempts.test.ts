@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type Client, JobFailedError, type LeaseWork, type RunOnceOptions } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
-import { claim, failure } from '../support/assertions.js'
+import { claim, clientWithWarnings, failure } from '../support/assertions.js'
 
 const OPTIONS: RunOnceOptions = { atLeast: '10m', attempts: 3 }
 const SKIPPED = { ran: false, value: undefined }
@@ -166,11 +166,97 @@ claim('a success is recorded although the process exits right after a short outa
   t.strictSame([await cluster.until(call('b', fail)), runs], [SKIPPED, ['a']])
 })
 
+for (const waitMs of [0, 1, 5_000, 3_600_000]) {
+  claim(`a wait of ${waitMs} ms ends on time`, async (t, cluster) => {
+    const { call } = callers(cluster)
+    const clock = cluster.machine()
+    void call('slow', (_lease, signal) => once(signal, 'abort'))
+    await cluster.advance(100)
+    const startMs = clock.monotonicMs()
+    t.strictSame(await cluster.until(call('b', fail, { wait: waitMs }), waitMs + 100), { ...SKIPPED, running: true })
+    t.ok(clock.monotonicMs() - startMs >= waitMs)
+  })
+}
+
+claim('a wait that ends in an outage lasts at most one timeout longer', async (t, cluster) => {
+  const { call } = callers(cluster, { ...OPTIONS, ttl: '5m' })
+  void call('a', (_lease, signal) => once(signal, 'abort'))
+  await cluster.advance(100)
+  const second = call('b', fail, { wait: '30s', timeout: '5s' })
+  await cluster.advance(1_000)
+  cluster.partition()
+  t.strictSame(await cluster.until(second, 34_100), { ...SKIPPED, running: true })
+})
+
+claim('a wait that ends in a backoff has the failure', async (t, cluster) => {
+  const { call } = callers(cluster, { ...OPTIONS, retryDelay: '1h' })
+  void call('a', fail)
+  await cluster.advance(100)
+  const result = await cluster.until(call('b', fail, { wait: '1m' }), 60_100)
+  t.strictSame(result, { ...SKIPPED, running: true, failure: { holder: 'a', error: 'TypeError 28P01' } })
+})
+
+claim('a caller whose attempt failed waits out an outage, but not the run of another', async (t, cluster) => {
+  const { runs, call } = callers(cluster, { ...OPTIONS, wait: 0 })
+  const first = call('a', fail)
+  await cluster.advance(100)
+  cluster.partition()
+  await cluster.advance(30_000)
+  cluster.heal()
+  while (runs.length < 2) await cluster.advance(100)
+  void call('b', (_lease, signal) => once(signal, 'abort'), { wait: Number.POSITIVE_INFINITY })
+  t.match([await cluster.until(first, 10_000), runs], [{ ran: false, running: true }, ['a', 'a', 'b']])
+})
+
+claim('only callers that arrive after atLeast without a wait warn, once for each job', async (t, cluster) => {
+  const { client, warnings } = clientWithWarnings(cluster)
+  const options = { atLeast: '1m', attempts: 2 } as const
+  const calls = [client.runOnce('job', options, () => sleep(cluster, 120_000)), client.runOnce('job', options, fail)]
+  await cluster.advance(70_000)
+  calls.push(client.runOnce('job', { ...options, wait: Number.POSITIVE_INFINITY }, fail))
+  await cluster.advance(10_000)
+  t.strictSame(warnings, [])
+  calls.push(client.runOnce('job', options, fail), client.runOnce('job', options, fail))
+  await cluster.until(Promise.all(calls).then(() => client.close()))
+  t.match(warnings, [/^waiting for an earlier run of job; set wait,/])
+})
+
+for (const retryDelay of [1, 20_000, 3_600_000]) {
+  claim(`a retryDelay of ${retryDelay} ms doubles up to 30x, also beyond atLeast`, async (t, cluster) => {
+    const factors = retryDelay > 20_000 ? [1, 2] : [1, 2, 4, 8, 16, 30, 30]
+    const { call } = callers(cluster, { atLeast: 0, attempts: factors.length + 1, retryDelay })
+    const clock = cluster.machine()
+    const startsMs: number[] = []
+    const work = () => startsMs.push(clock.monotonicMs()) && fail()
+    t.equal(await cluster.until(call('a', work), 4 * 3_600_000), BROKEN)
+    // The holder that failed waits 5 s longer, and then until its next poll.
+    const extraMs = factors.map((factor, at) => startsMs[at + 1]! - startsMs[at]! - factor * retryDelay)
+    t.ok(
+      extraMs.every((ms) => ms >= 5_000 && ms < 6_000),
+      extraMs.join(),
+    )
+  })
+}
+
+claim('the error of a run whose blocking step outlasts the TTL says to raise ttl', async (t, cluster) => {
+  const machine = cluster.machine()
+  const work = async () => {
+    machine.stall(15_000)
+    await new Promise<void>((resolve) => machine.after(1, resolve))
+  }
+  const run = cluster.client({ machine }).runOnce('job', { atLeast: '10m', attempts: 1 }, work)
+  t.match(await cluster.until(failure(run)), { code: 'LEASE_LOST', message: /was blocked.*raise ttl \(10000 ms\)/ })
+})
+
 claim('invalid options are rejected before any request', async (t, cluster) => {
   const client = cluster.client()
   for (const [options, message] of [
     ...[0, 101, 1.5, '3'].map((attempts) => [{ attempts }, /^attempts must be/] as const),
     ...[0, 999, '401d', 'daily'].map((expectEvery) => [{ expectEvery }, /^expectEvery/] as const),
+    ...[-1, Number.NaN, null, '5', 'soon'].map((wait) => [{ attempts: 2, wait }, /^wait must be/] as const),
+    ...[0, 3_600_001, null, '5'].map((retryDelay) => [{ attempts: 2, retryDelay }, /^retryDelay must be/] as const),
+    [{ wait: 0 }, /^wait needs attempts/],
+    [{ retryDelay: '1s' }, /^retryDelay needs attempts/],
   ])
     t.match(await failure(client.runOnce('job', { atLeast: '1m', ...options } as never, fail)), { message })
   t.equal(client.stats().requests, 0)

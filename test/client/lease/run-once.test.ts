@@ -83,7 +83,7 @@ claim('an outage and invalid options throw instead of skipping', async (t, clust
   const run = (options: unknown) => failure(cluster.client().runOnce('job', options as never, () => t.fail('it ran')))
   for (const options of [undefined, {}, { atLeast: '2d' }, { atLeast: -1 }, { atleast: '1m' }])
     t.match(await run(options), { code: 'INVALID_ARGUMENT', message: /atLeast/ })
-  t.match(await run({ atLeast: '1m', wait: '1m' }), { message: /has no option wait/ })
+  t.match(await run({ atLeast: '1m', wait: '1m' }), { message: /^wait needs attempts/ })
   await cluster.stop()
   t.match(await cluster.until(run({ atLeast: '1m' })), { code: 'UNREACHABLE' })
 })

@@ -168,3 +168,14 @@ for (const format of [5, 6])
     const repeated = await old.start('repeated', [...KEPT, '--attempts', '2'], 'echo', 'ran').done
     t.match(repeated, { code: 75, out: /^$/, err: /upgrad/ })
   })
+
+t.test('at format 7, only --retry-delay needs an upgrade', async (t) => {
+  const held = await serving(t, join(scratch(t), 'data'), ['--hold-format', '7'])
+  const old = new Runs(() => held)
+  t.match(await old.start('daemon', [], 'sh', '-c', 'exit 3').done, { code: 3, err: /^$/ })
+  t.match(await (await fetch(`${held.url}/v1/jobs/daemon`)).json(), { lastError: { error: 'exit 3' } })
+  const flags = [...KEPT, '--attempts', '2', '--wait-for-run', '1s']
+  t.match(await old.start('job', flags, 'echo', 'ran').done, { code: 0, out: 'ran\n' })
+  const delayed = await old.start('delayed', [...flags, '--retry-delay', '5s'], 'echo', 'ran').done
+  t.match(delayed, { code: 75, out: /^$/, err: /needs format 8/ })
+})
