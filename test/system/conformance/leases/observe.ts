@@ -6,7 +6,8 @@ import type { Program } from './drivers/driver.js'
 
 /** The first match applies. Null is for the lines in which `leasehold run` explains its exit code. */
 const LOG_KINDS: readonly (readonly [RegExp, string | null])[] = [
-  [/ not acquired: |was lost before the command exited|^no attempt of \S+ succeeded/, null],
+  [/ not acquired: |was lost before the command exited|^no attempt of \S+ succeeded|which is still running/, null],
+  [/^waiting for an earlier run of \S+ set (wait|--wait-for-run),/, 'callers pile up'],
   [/^attempt \d+ of \d+ of \S+ failed/, 'attempt failed'],
   [/^skipped \S+ whose run failed/, 'skipped a failure'],
   [/could not release/, 'not released'],
@@ -45,7 +46,16 @@ export async function request<Body>(test: Case, method: string, path: string, bo
   return response.ok ? ((await response.json()) as Body) : null
 }
 
+interface RunBody {
+  readonly token: number
+  readonly end: string | null
+  readonly attempt: number | null
+  readonly result: string
+  readonly error: string | null
+}
+
 interface JobBody {
+  readonly runs: readonly RunBody[]
   readonly lastSuccess: string | null
   readonly lastError: { readonly error: string; readonly at: string } | null
 }
@@ -56,6 +66,17 @@ export async function recordOf(test: Case): Promise<string> {
   const { lastSuccess = null, lastError = null } = job ?? {}
   if (lastError !== null && lastError.at > (lastSuccess ?? '')) return lastError.error.replace('exit 3', 'WorkError')
   return lastSuccess === null ? 'none' : 'succeeded'
+}
+
+/** The recorded runs, oldest first. `call` counts the program's calls of the work from 1, and is 0 for any other grant. */
+export async function runsOf(test: Case, program: Program) {
+  const { runs } = (await request<JobBody>(test, 'GET', `/v1/jobs/${test.name}`))!
+  return runs.toReversed().map(({ token, end, attempt, result, error }) => ({
+    call: program.all('started').findIndex((started) => started.token === token) + 1,
+    hasEnded: end !== null,
+    attempt,
+    result: error?.replace('exit 3', 'WorkError') ?? result,
+  }))
 }
 
 /** The holder name of the operator's leases. */

@@ -7,10 +7,12 @@ import { changes } from './scenarios/changes.js'
 import { contention } from './scenarios/contention.js'
 import { failures } from './scenarios/failures.js'
 import { outages } from './scenarios/outages.js'
+import { records } from './scenarios/records.js'
+import { retries } from './scenarios/retries.js'
 import { shutdowns } from './scenarios/shutdowns.js'
 
 export const leaseSuite: Suite<Driver> = {
-  scenarios: [...contention, ...failures, ...changes, ...shutdowns, ...outages],
+  scenarios: [...contention, ...failures, ...retries, ...records, ...changes, ...shutdowns, ...outages],
   differences,
   authenticates: true,
   // The driver limits how many programs start at once.

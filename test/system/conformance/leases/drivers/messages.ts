@@ -5,11 +5,13 @@ import type { Duration } from '@leasehold/client'
 export interface Call {
   readonly feature: 'lock' | 'leader' | 'job' | 'partition'
   readonly ttl: Duration
+  /** For a job, the wait for the runs of others. */
   readonly wait?: Duration
   readonly renewFor?: Duration
   readonly slots?: number
   readonly atLeast?: Duration
   readonly attempts?: number
+  readonly retryDelay?: Duration
   readonly count?: number
   /** Whether a leader or a partition worker has an `onError`. */
   readonly onError?: boolean
@@ -32,7 +34,7 @@ export interface Command {
 
 export type Message =
   /** A call of the work has begun, and waits for a command. */
-  | { readonly type: 'started'; readonly token: number; readonly slot: number }
+  | { readonly type: 'started'; readonly token: number; readonly slot: number; readonly failedRounds?: number }
   /** It got its abort signal, loss callback or SIGTERM, and keeps waiting. */
   | { readonly type: 'signaled'; readonly token: number }
   /** It got its command. */
@@ -41,5 +43,5 @@ export type Message =
   | { readonly type: 'killed'; readonly token: number }
   | { readonly type: 'reported'; readonly error: string }
   | { readonly type: 'closing' }
-  /** `caller` is 'returned', 'skipped', or an error's code or class. */
+  /** `caller` is 'returned', 'skipped', 'still running', or an error's code or class. */
   | { readonly type: 'result'; readonly caller: string }

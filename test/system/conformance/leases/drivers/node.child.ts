@@ -16,9 +16,9 @@ const nameOf = (error: unknown): string =>
   error instanceof LeaseholdError ? error.code : (error as Error).constructor.name
 const onError = settings.onError ? (error: unknown) => print({ type: 'reported', error: nameOf(error) }) : undefined
 
-async function work({ token, slot }: Lease, signal: AbortSignal): Promise<'stop' | 'again'> {
+async function work({ token, slot, failedRounds }: Lease, signal: AbortSignal): Promise<'stop' | 'again'> {
   const onAbort = () => print({ type: 'signaled', token })
-  print({ type: 'started', token, slot })
+  print({ type: 'started', token, slot, failedRounds })
   if (signal.aborted) onAbort()
   signal.addEventListener('abort', onAbort)
   const action = await new Promise<Action>((resolve) => running.set(token, resolve))
@@ -33,7 +33,9 @@ const returned = (value: unknown): string => (value === 'stop' ? 'returned' : `r
 async function call(): Promise<string> {
   if (feature === 'lock') return returned(await client.withLease(name, { ttl, wait, renewFor, slots }, work))
   if (feature === 'job') {
-    const { ran, value } = await client.runOnce(name, { ttl, renewFor, atLeast: atLeast!, attempts }, work)
+    const options = { ttl, renewFor, atLeast: atLeast!, attempts, wait, retryDelay: settings.retryDelay }
+    const { ran, value, running } = await client.runOnce(name, options, work)
+    if (running) return 'still running'
     return ran ? returned(value) : 'skipped'
   }
   if (feature === 'leader') await client.lead(name, { ttl, renewFor, onError }, work)

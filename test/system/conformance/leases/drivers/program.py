@@ -36,8 +36,8 @@ def name_of(error):
 
 
 def options():
-    names = {"renewFor": "renew_for", "atLeast": "at_least"}
-    given = ["ttl", "wait", "renewFor", "slots", "atLeast", "attempts", "count"]
+    names = {"renewFor": "renew_for", "atLeast": "at_least", "retryDelay": "retry_delay"}
+    given = ["ttl", "wait", "renewFor", "slots", "atLeast", "attempts", "retryDelay", "count"]
     found = {names.get(option, option): settings[option] for option in given if option in settings}
     if settings.get("onError"):
         found["on_error"] = lambda error, *_: send("reported", error=name_of(error))
@@ -58,7 +58,7 @@ def read_commands():
 def started(lease, ending):
     """Yields the future of the call's command."""
     action = running[lease.token] = Future()
-    send("started", token=lease.token, slot=lease.slot)
+    send("started", token=lease.token, slot=lease.slot, failedRounds=lease.failed_rounds)
 
     def signaled(*_):
         if not action.done():
@@ -85,6 +85,12 @@ def returned(value):
     return "returned" if value == "stop" else f"returned {value}"
 
 
+def job_result(result):
+    if result.running:
+        return "still running"
+    return returned(result.value) if result.ran else "skipped"
+
+
 def work(lease, ending=None):
     with started(lease, ending) as (action, signaled):
         if ending is not None:
@@ -106,8 +112,7 @@ def call(client):
         with client.lease(name, **options()) as lease:
             return returned(work(lease))
     if feature == "job":
-        result = client.run_once(name, work, **options())
-        return returned(result.value) if result.ran else "skipped"
+        return job_result(client.run_once(name, work, **options()))
     if feature == "leader":
         client.lead(name, work, **options())
     else:
@@ -123,8 +128,7 @@ async def async_call(client):
         async with client.lease(name, **options()) as lease:
             return returned(await async_work(lease))
     if feature == "job":
-        result = await client.run_once(name, async_work, **options())
-        return returned(result.value) if result.ran else "skipped"
+        return job_result(await client.run_once(name, async_work, **options()))
     if feature == "leader":
         await client.lead(name, async_work, **options())
     else:

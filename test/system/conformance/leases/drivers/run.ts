@@ -30,8 +30,9 @@ const NOT_ACQUIRED: readonly (readonly [RegExp, string])[] = [
 ]
 
 export function startRun(test: Case, call: Call): DriverProcess<Message> {
-  const { feature, ttl, wait, slots, atLeast, attempts, credential } = call
-  const flags = Object.entries({ url: test.proxy.urls.join(), ttl, wait, slots, 'at-least': atLeast, attempts })
+  const { feature, ttl, wait, slots, atLeast, attempts, retryDelay, credential } = call
+  const job = { 'at-least': atLeast, attempts, 'retry-delay': retryDelay, 'wait-for-run': wait }
+  const flags = Object.entries({ url: test.proxy.urls.join(), ttl, slots, ...(feature === 'job' ? job : { wait }) })
     .filter(([, value]) => value !== undefined)
     .map(([flag, value]) => `--${flag}=${value}`)
   if (feature === 'job') flags.push('--skip-held')
@@ -54,6 +55,7 @@ export function startRun(test: Case, call: Call): DriverProcess<Message> {
 
 /** Translates the exit into what a library's caller gets. */
 function callerOf(exit: number | string, hasRun: boolean, log: string): string {
+  if (exit === 0 && log.includes('which is still running')) return 'still running'
   if (exit === 0) return hasRun ? 'returned' : 'skipped'
   if (exit !== 75 && exit !== 77) return ERRORS[exit as number] ?? `exit ${exit}`
   const reason = / not acquired: (.*)/.exec(log)?.[1] ?? ''

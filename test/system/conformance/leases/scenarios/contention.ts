@@ -1,4 +1,5 @@
 /** Scenarios on a healthy cluster: work alone, behind another holder, and in a burst of callers. */
+import type { Duration } from '@leasehold/client'
 import { waitFor } from '../../../../support/until.js'
 import type { Case } from '../../harness/case.js'
 import type { Driver, Program } from '../drivers/driver.js'
@@ -28,7 +29,11 @@ const REPLIES_OF_A_WAIT = 4
 class RivalError extends Error {}
 
 /** Starts the job for another holder. The result ends that run, after which the rival makes no further attempt. */
-export async function rivalRuns(test: Case, { attempts }: Call): Promise<(succeeds: boolean) => Promise<unknown>> {
+export async function rivalRuns(
+  test: Case,
+  { attempts, retryDelay }: Call,
+  atLeast: Duration = LONG,
+): Promise<(succeeds: boolean) => Promise<unknown>> {
   const stop = new AbortController()
   let end: ((succeeds: boolean) => void) | undefined
   const work = async () => {
@@ -36,7 +41,7 @@ export async function rivalRuns(test: Case, { attempts }: Call): Promise<(succee
     stop.abort()
     throw new RivalError()
   }
-  const options = { holder: RIVAL, ttl: LONG, atLeast: LONG, attempts, signal: stop.signal } as const
+  const options = { holder: RIVAL, ttl: LONG, atLeast, attempts, retryDelay, signal: stop.signal } as const
   const ended = test.operator.runOnce(test.name, options, work).catch(() => {})
   await waitFor('the rival runs the job', () => end !== undefined)
   return async (succeeds) => {
@@ -46,10 +51,13 @@ export async function rivalRuns(test: Case, { attempts }: Call): Promise<(succee
   }
 }
 
-/** Starts a job with attempts, and resolves once it waits for the running attempt. */
+/** Starts a job with attempts, and resolves once it waits for the running attempt, or its `wait` has ended. */
 export async function startPolling(driver: Driver, test: Case, call: Call): Promise<Program> {
   const program = await driver.start(call)
-  await waitFor('the program polls', () => test.proxy.chunks.replies >= REPLIES_OF_A_WAIT)
+  await waitFor(
+    'the program polls',
+    () => test.proxy.chunks.replies >= REPLIES_OF_A_WAIT || program.all('result').length > 0,
+  )
   return program
 }
 
