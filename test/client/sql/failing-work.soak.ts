@@ -76,12 +76,13 @@ const EVENTS: Readonly<Record<string, Event>> = {
     // Its first crashes count once. It joins again ten TTLs after them.
     forMs: 150_000,
   },
-  'a row always fails': {
+  'a row always fails, with an error that makes no dead letter': {
     async begin({ db }) {
-      await db.run(`ALTER TABLE accounts ADD CONSTRAINT poison CHECK (key <> '${POISON}') NOT VALID`)
-      return () => db.run('ALTER TABLE accounts DROP CONSTRAINT poison')
+      await db.run(`CREATE FUNCTION poison() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'poison'; END $$;
+        CREATE TRIGGER poison BEFORE INSERT ON accounts FOR EACH ROW WHEN (NEW.key = '${POISON}') EXECUTE FUNCTION poison()`)
+      return () => db.run('DROP TRIGGER poison ON accounts')
     },
-    error: /23514/,
+    error: /P0001/,
     delayS: TTL_S / 2,
     blocked: `hash % ${COUNT} = ${partitionOf(POISON, COUNT)}`,
   },

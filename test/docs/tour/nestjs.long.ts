@@ -38,6 +38,7 @@ const EDITS: Record<string, Record<string, string>> = {
     'import {':
       "import { existsSync } from 'node:fs'\nimport { setTimeout as sleep } from 'node:timers/promises'\nimport {",
     '0 3 * * *': '* * * * * *',
+    "wait: '3h'": 'wait: 0',
     '// your work':
       "; while (existsSync(process.env.HOLD!)) await sleep(20); console.log('job ended', signal.aborted) //",
   },
