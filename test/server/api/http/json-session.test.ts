@@ -55,7 +55,8 @@ async function start(t: Test, setup: Omit<AppSetup, 'telemetry'> = {}, holdForma
 const withoutSeconds = (headers: object) => JSON.stringify(headers).replaceAll(/\b35\d\d\b/g, '3600')
 
 t.test('the vectors', async (t) => {
-  const { open, http, served } = await start(t)
+  // Their responses name the format that they were recorded in.
+  const { open, http, served } = await start(t, {}, 7)
   const session = await open()
   for (const { request, response } of VECTORS.exchanges) {
     const [status, headers, body] = await session.call(request)

@@ -151,7 +151,7 @@ t.test('a rejected peer receives the reason, and repeated rejections are logged 
     [{ clusterId: 'other' }, /WRONG_CLUSTER.*n1@d1 belongs to cluster c, not to other/],
     [{ to: 'n1@d9' }, /WRONG_PEER.*this is n1@d1, not n1@d9/],
     [{ from: 'n7@d7' }, /UNKNOWN_PEER.*n7@d7 is in no configuration known to n1@d1/],
-    [{ versions: { min: 8, max: 9 } }, /VERSION.*n1@d1 speaks formats 1 to \d, n2@d2 speaks 8 to 9/],
+    [{ versions: { min: 98, max: 99 } }, /VERSION.*n1@d1 speaks formats 1 to \d, n2@d2 speaks 98 to 99/],
   ]
   for (const [over, pattern] of cases) {
     for (let again = 0; again < 3; again++) {
