@@ -66,7 +66,7 @@ export const dev = command({
       type: 'boolean',
       help: 'enable TLS and authentication; certificates and the admin key are generated in DIRECTORY/secure',
     },
-    demo: { type: 'boolean', help: 'run a sample workload of leases, quotas and pools, to watch in the console' },
+    demo: { type: 'boolean', help: 'run a sample workload of jobs, leases, quotas and pools, to watch in the console' },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
     'display-name': { ...displayNameFlag, help: 'cluster name that the console and "leasehold status" show' },
     'log-level': {

@@ -85,8 +85,19 @@ t.test('dev --demo starts its workload, and stops it on Ctrl-C', async (t) => {
   await dev.waitForOutput('all members serve')
   const isHeld = async () => (await fetch(`http://127.0.0.1:${port}/v1/leases/billing%2Fleader`)).ok
   await waitFor('the demo holds a lease', isHeld)
+  const read = async (path: string) => JSON.parse(await (await fetch(`http://127.0.0.1:${port}/v1/${path}`)).text())
+  await waitFor('a job has failed, and its retry has succeeded', async () => {
+    const { runs = [] } = await read('jobs/jobs%2Fsend-invoices')
+    return runs.some(
+      ({ attempt, result }: { attempt: number; result: string }) => attempt > 1 && result === 'succeeded',
+    )
+  })
+  const kinds = (await read('jobs')).jobs.map(({ kind }: { kind: string }) => kind)
+  t.same([...new Set(kinds)].sort(), ['group', 'job', 'leader'])
   dev.child.kill('SIGINT')
-  t.equal((await dev.done).code, 0)
+  const { code, err } = await dev.done
+  t.equal(code, 0)
+  t.notMatch(err, /LeaseholdWarning/, 'its planned failures are not logged')
 })
 
 t.test('dev exits with the reason if a member cannot start', async (t) => {

@@ -1,8 +1,9 @@
 /** The sample workload of `leasehold dev --demo`. It uses only the client library, so it runs against any cluster. */
 import { setMaxListeners } from 'node:events'
-import { type ClientOptions, createClient, LeaseLostError } from '@leasehold/client'
+import { type ClientOptions, createClient, LeaseLostError, systemEnvironment } from '@leasehold/client'
 import { DemoContext } from './context.js'
 import { runCustomers } from './customers.js'
+import { runJobs } from './jobs.js'
 import { runLeases } from './leases.js'
 import { runPartitions } from './partitions.js'
 import { runPools } from './pool.js'
@@ -20,10 +21,11 @@ export interface DemoOptions {
 
 const REPORT_INTERVAL_MS = 60_000
 
-/** Resolves once the demo has stopped. Its quotas and pools remain, its partitions are released, and other grants expire. */
+/** Resolves once the demo has stopped. Its quotas and pools remain, its semaphore's grants expire, and others are released. */
 export async function runDemo({ client: options, signal, speed = 1, onError }: DemoOptions): Promise<void> {
   if (signal.aborted) return
-  const client = createClient({ name: 'demo', ...options })
+  // Its jobs fail and its leaders stall on purpose, and the warnings would look like faults of the cluster.
+  const client = createClient({ name: 'demo', ...options }, { ...systemEnvironment, warn: () => {} })
   // Every loop listens for the abort, which is more listeners than Node allows without a warning.
   const stopping = new AbortController()
   setMaxListeners(0, stopping.signal)
@@ -34,6 +36,6 @@ export async function runDemo({ client: options, signal, speed = 1, onError }: D
     quietUntil = performance.now() + REPORT_INTERVAL_MS
     onError?.(error)
   })
-  await Promise.all([runLeases(demo), runPartitions(demo), runQuotas(demo), runCustomers(demo), runPools(demo)])
+  await Promise.all([runJobs, runLeases, runPartitions, runQuotas, runCustomers, runPools].map((run) => run(demo)))
   await client.close()
 }

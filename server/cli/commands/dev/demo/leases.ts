@@ -1,31 +1,39 @@
-/** The demo's leases: a leader election, a semaphore and short job locks. */
+/** The demo's leases: a leader election and a semaphore. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Lease } from '@leasehold/client'
 import { between, type DemoContext } from './context.js'
 
 const SCHEDULERS = ['scheduler-a', 'scheduler-b', 'scheduler-c']
 const EXPORTERS = ['exporter-1', 'exporter-2', 'exporter-3', 'exporter-4', 'exporter-5']
-const JOBS = ['jobs/send-invoices', 'jobs/rebuild-index', 'jobs/expire-sessions']
-/** How successive leaders' terms end. */
-const ENDINGS = ['transfer', 'crash', 'release'] as const
+/** How successive leaders' terms end. There is one more than schedulers, so that they take turns to crash. */
+const ENDINGS = ['transfer', 'crash', 'release', 'release'] as const
 const TTL_MS = 6_000
 /** Shorter TTLs would expire by accident on a busy machine. */
 const TTL_MS_MIN = 1_000
 
 export function runLeases(demo: DemoContext): Promise<unknown> {
-  const { client, signal } = demo
+  const { client, signal, onError } = demo
   const ttl = Math.max(TTL_MS_MIN, demo.scaled(TTL_MS))
   const queued = { ttl, wait: '2m', signal } as const
   let terms = 0
   const schedulers = SCHEDULERS.map((holder, at) =>
     demo.repeat(async () => {
-      const lease = await client.acquire('billing/leader', { ...queued, holder, meta: `10.0.1.${11 + at}:8080` })
-      const ending = ENDINGS[terms++ % ENDINGS.length]
-      await work(demo, lease, between(6_000, 11_000))
-      // A crashed holder just stops renewing, and campaigns again after its restart.
-      if (ending === 'crash') return sleep(ttl + demo.scaled(2_000), undefined, { signal })
-      const to = SCHEDULERS[(at + 1) % SCHEDULERS.length]!
-      await lease.handover(ending === 'transfer' ? { to, signal } : { signal }).catch(() => lease.release({ signal }))
+      let workedToken = 0
+      const options = { ...queued, holder, meta: `10.0.1.${11 + at}:8080`, onError }
+      await client.lead('billing/leader', options, async (lease) => {
+        if (lease.token !== workedToken) {
+          workedToken = lease.token
+          await work(demo, lease, between(6_000, 11_000))
+          return 'again'
+        }
+        const ending = ENDINGS[terms++ % ENDINGS.length]
+        const to = SCHEDULERS[(at + 1) % SCHEDULERS.length]!
+        // A crashed holder just stops renewing, and campaigns again after its restart.
+        if (ending === 'crash') await sleep(ttl + demo.scaled(2_000), undefined, { signal })
+        // If the transfer fails, stepping down releases the lease.
+        if (ending === 'transfer') await lease.handover({ to, signal }).catch(() => {})
+        return 'stop'
+      })
       await demo.pause(1_000)
     }),
   )
@@ -37,15 +45,7 @@ export function runLeases(demo: DemoContext): Promise<unknown> {
       await demo.pause(between(1_000, 4_000))
     }),
   )
-  const jobs = JOBS.map((name, at) =>
-    demo.repeat(async (round) => {
-      const lease = await client.acquire(name, { ...queued, holder: `cron-${1 + ((at + round) % 2)}` })
-      await work(demo, lease, between(2_000, 6_000))
-      await lease.release({ signal })
-      await demo.pause(between(1_000, 5_000))
-    }),
-  )
-  return Promise.all([...schedulers, ...exporters, ...jobs])
+  return Promise.all([...schedulers, ...exporters])
 }
 
 /** Holds the lease for `ms`. Throws if it is lost, for example to a revocation. */
