@@ -155,5 +155,5 @@ export interface ChainedEvent extends HistoryEvent {
 }
 
 /** Whether this is the start or the planned expiry of the grant that a release with `keepMs` leaves behind. */
-export const isOfKeptGrant = ({ type, cause }: Pick<HistoryEvent, 'type' | 'cause'>): boolean =>
+export const isOfKeptGrant = ({ type, cause }: { readonly type: string; readonly cause?: EventCause }): boolean =>
   cause === 'release' && type !== 'released'

@@ -69,6 +69,8 @@ export const history = command({
   },
   notes: [
     'Lists changes oldest first. Without NAME, covers all names.',
+    'A grant that only keeps the lease held after a run is shown as "kept", and its planned end as "keptEnded".',
+    'For --type and --json, those are "granted" and "expired", with the cause "release".',
     'A time without a date or year means its latest occurrence.',
     'With cluster:read, it also lists elections and membership changes, except with NAME, --prefix, --principal or',
     '--holder. They count toward --limit, and appear in --json, only if --type selects them.',

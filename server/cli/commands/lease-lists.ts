@@ -1,5 +1,6 @@
 /** `leasehold lease list` and `leasehold lease waiters`: find leases, and show who waits for one. */
 
+import { shownStateOf } from '@leasehold/protocol'
 import type { Body } from '../api/bodies.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
 import { clientFlags, connect } from '../flags/client.js'
@@ -37,6 +38,7 @@ export const listLeases = command({
   },
   notes: [
     'A shared lease shows its oldest holder and the number of others, as in web-1+2. WAITED is the longest wait.',
+    'A lease that is "kept" stays held after its run has ended, so that other callers skip the job or wait for a retry.',
   ],
   run({ settings, io }) {
     const { holder, waiting, order } = settings
@@ -56,14 +58,14 @@ const LEASES: Listing<Body<'Lease'>> = {
   field: 'leases',
   head: ['NAME', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'WAITERS', 'HELD', 'WAITED'],
   cells: (
-    { name, holder, token, remainingMs, state = 'held', waiters = 0, holderCount = 1, match, ...times },
+    { name, holder, token, ttlMs, remainingMs, state = 'held', waiters = 0, holderCount = 1, match, ...times },
     dateMs,
   ) => [
     name,
     holderCount > 1 ? `${holder}+${holderCount - 1}` : holder,
     String(token),
     formatDuration(remainingMs),
-    state,
+    shownStateOf({ state, ttlMs }),
     String(waiters),
     formatSince(times.heldSince, dateMs),
     formatSince(times.waitingSince, dateMs),

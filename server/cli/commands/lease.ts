@@ -1,6 +1,6 @@
 /** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
-import { parseDuration } from '@leasehold/protocol'
+import { parseDuration, shownStateOf } from '@leasehold/protocol'
 import type { AnyOf, Body } from '../api/bodies.js'
 import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
 import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
@@ -200,10 +200,17 @@ function describeHolders({ body: lease, dateMs }: ApiResponse<Body<'Lease'>>, co
     ...since('waiting since', lease.waitingSince, dateMs),
     ...(lease.job === undefined ? [] : describeOutcome(lease.job, dateMs)),
   ]
-  const rows = holders.map(({ slot, slots, holder, token, remainingMs, heldSince, state, meta }) =>
-    [slot, slots, holder, token, formatDuration(remainingMs), formatSince(heldSince, dateMs), state, meta ?? ''].map(
-      String,
-    ),
+  const rows = holders.map(({ slot, slots, holder, token, ttlMs, remainingMs, heldSince, state, meta }) =>
+    [
+      slot,
+      slots,
+      holder,
+      token,
+      formatDuration(remainingMs),
+      formatSince(heldSince, dateMs),
+      shownStateOf({ state, ttlMs }),
+      meta ?? '',
+    ].map(String),
   )
   const head = ['SLOT', 'SLOTS', 'HOLDER', 'TOKEN', 'LEFT', 'HELD', 'STATE', 'META']
   return `${formatPairs(totals, color)}\n${table(head, rows, color)}`
@@ -218,7 +225,8 @@ function describeLease({ body: lease, dateMs }: ApiResponse<AnyOf<'Granted' | 'L
     ['left', formatDuration(lease.remainingMs)],
   ]
   if ((lease.slots ?? 1) > 1) entries.push(['slot', String(lease.slot)], ['slots', String(lease.slots)])
-  if (lease.state !== undefined) entries.push(['state', lease.state])
+  const state = lease.state && shownStateOf({ state: lease.state, ttlMs: lease.ttlMs })
+  if (state !== undefined) entries.push(['state', state === 'kept' ? 'kept (its run has ended)' : state])
   entries.push(...since('held since', lease.heldSince, dateMs))
   if (lease.waiters !== undefined) entries.push(['waiters', String(lease.waiters)])
   entries.push(...since('waiting since', lease.waitingSince, dateMs))

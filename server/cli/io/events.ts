@@ -31,7 +31,13 @@ export function eventCells(event: EventBody): string[] {
   }
   const why = event.type === 'revoked' ? `by ${event.principal}` : whyOf(event)
   const outcome = event.outcome ? `; ${describeOutcome(event.outcome)}` : ''
-  return [event.at, event.type, event.name, event.holder, String(event.token), why + outcome]
+  return [event.at, typeOf(event), event.name, event.holder, String(event.token), why + outcome]
+}
+
+/** As `granted` and `expired`, a kept grant would read like another run that crashed. */
+function typeOf(event: EventBody): string {
+  if (!isOfKeptGrant(event)) return event.type
+  return event.type === 'granted' ? 'kept' : 'keptEnded'
 }
 
 /**

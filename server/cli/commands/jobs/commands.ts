@@ -1,13 +1,13 @@
 /** `leasehold jobs ...`: list, inspect and delete the recorded outcomes of jobs, leaders and partition groups. */
 
-import { OUTCOME_FORMAT } from '@leasehold/protocol'
+import { LIMITS, OUTCOME_FORMAT } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { explainOlderMember } from '../../api/older-members.js'
 import { list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, type Command, command, EXIT } from '../../framework/command.js'
 import { formatPairs, jsonLine, table } from '../../io/output.js'
-import { describeJob, JOB_HEAD, jobCells, slotCells, slotHead } from './format.js'
+import { describeJob, JOB_HEAD, jobCells, runTable, slotCells, slotHead } from './format.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const NOT_RECORDING = `the cluster records no outcomes before format ${OUTCOME_FORMAT}: upgrade every member, and run none with --hold-format`
@@ -60,7 +60,10 @@ const getJob = command({
   summary: 'show the outcomes of a job, a leader or a partition group',
   operands: [NAME],
   flags: clientFlags,
-  notes: ['Each partition or slot that has run has a row: failing ones first, then partitions without a holder.'],
+  notes: [
+    `It lists the last ${LIMITS.recentRunsMax} runs of a job, or terms of a leader, newest first. One that is "stopped" ended without an outcome.`,
+    'If there are several partitions or slots, each that has run has a row: failing ones first, then partitions without a holder.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io)
       .request<Body<'Job'>>({ method: 'GET', path: jobPath(name) })
@@ -68,6 +71,7 @@ const getJob = command({
     if (settings.json) return void io.out(jsonLine(response))
     const { body: job, dateMs } = response
     await io.out(formatPairs(describeJob(job, dateMs), io.color))
+    if (job.runs?.length) await io.out(`\n${table(...runTable(job, job.runs, dateMs), io.color)}`)
     if (job.kind !== 'group' && job.slotCount === 1) return
     const rank = ({ failing, holder }: Body<'Job'>['slots'][number]) =>
       failing ? 0 : holder === null && job.kind === 'group' ? 1 : 2

@@ -1,10 +1,12 @@
 /** Formats the outcomes of jobs, leaders and partition groups. Errors and messages are untrusted text. */
+import { isFailingByTerms, isRetrying } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { counted, formatDuration, formatTime, keyText } from '../../io/output.js'
 import { formatSince } from '../lease-lists.js'
 
 type Job = Body<'JobSummary'>
 type Slot = Body<'Job'>['slots'][number]
+type Run = NonNullable<Body<'Job'>['runs']>[number]
 type Pair = [string, string]
 /** The time of the response, by the member's clock. */
 type DateMs = number | undefined
@@ -17,12 +19,15 @@ const timeAndAge = (time: string | null, dateMs: DateMs): string =>
 const errorCell = (failure: Job['lastError'], dateMs: DateMs): string =>
   failure === null ? '-' : `${keyText(failure.error)} on ${failure.holder}, ${ago(failure.at, dateMs)}`
 
+const retryNote = (job: Job): string => (isRetrying(job) ? ' (retrying)' : '')
+
 export const JOB_HEAD = ['NAME', 'KIND', 'STATUS', 'HOLDER', 'LAST SUCCESS', 'FAILURES', 'LAST ERROR']
 
 export function jobCells(job: Job, dateMs: DateMs): string[] {
-  const { name, kind, status, holders, holderCount, lastSuccess, failures, lastError } = job
+  const { name, kind, status, holders, holderCount, lastSuccess, lastError } = job
+  const failures = isFailingByTerms(job) ? '2 terms' : String(job.failures)
   const holder = `${holders[0] ?? '-'}${holderCount > 1 ? `+${holderCount - 1}` : ''}`
-  return [name, kind, status, holder, ago(lastSuccess, dateMs), String(failures), errorCell(lastError, dateMs)]
+  return [name, kind, status + retryNote(job), holder, ago(lastSuccess, dateMs), failures, errorCell(lastError, dateMs)]
 }
 
 const slotNoun = ({ kind }: Job): string => (kind === 'group' ? 'partition' : 'slot')
@@ -44,6 +49,22 @@ export function slotCells({ kind }: Job, slot: Slot, dateMs: DateMs): string[] {
     String(slot.hangingCalls),
     errorCell(lastError, dateMs) + (lastError?.message ? `: ${lastError.message}` : ''),
   ]
+}
+
+/** The head and the rows of the last runs. Slots and attempts have a column only if the job uses them. */
+export function runTable({ kind, slotCount }: Job, runs: readonly Run[], dateMs: DateMs): [string[], string[][]] {
+  const columns: [title: string, cell: (run: Run) => string][] = [
+    [kind === 'leader' ? 'TERM START' : 'RUN START', ({ start }) => formatTime(Date.parse(start))],
+    [
+      'DURATION',
+      ({ start, durationMs }) => (durationMs === null ? formatSince(start, dateMs) : formatDuration(durationMs)),
+    ],
+    ['HOLDER', ({ holder }) => holder],
+  ]
+  if (slotCount > 1) columns.push(['SLOT', ({ slot }) => String(slot)])
+  if (runs.some(({ attempt }) => attempt !== null)) columns.push(['ATTEMPT', ({ attempt }) => String(attempt ?? '-')])
+  columns.push(['RESULT', ({ result, error }) => (error === null ? result : `${result}: ${keyText(error)}`)])
+  return [columns.map(([title]) => title), runs.map((run) => columns.map(([, cell]) => cell(run)))]
 }
 
 /** The pairs of `jobs get`. */
@@ -68,13 +89,14 @@ export function describeOutcome(job: Job, dateMs: DateMs): Pair[] {
   const { failures, lastError, expectEveryMs, dueAt, window } = job
   const conditions = (['failing', 'overdue', 'unowned'] as const).filter((one) => job[one] && one !== job.status)
   const pairs: Pair[] = [
-    ['status', [job.status, ...conditions].join(', ')],
+    ['status', [job.status, ...conditions].join(', ') + retryNote(job)],
     ['last success', timeAndAge(job.lastSuccess, dateMs)],
   ]
   if (expectEveryMs !== null && dueAt !== null)
     pairs.push(['expected', `every ${formatDuration(expectEveryMs)}, due ${formatTime(Date.parse(dueAt))}`])
   if (window !== null) pairs.push(['attempts', `${window.attempts} of ${window.attemptsMax}, ${window.state}`])
-  if (failures > 0) pairs.push(['failures', `${failures} in a row`])
+  if (isFailingByTerms(job)) pairs.push(['failures', 'its last 2 terms ended in an error or an expiry'])
+  else if (failures > 0) pairs.push(['failures', `${failures} in a row`])
   if (job.workersFailing)
     pairs.push(['workers', 'failing in the last 5 min: they kept crashing, or nothing succeeded on one'])
   if (lastError === null) return pairs

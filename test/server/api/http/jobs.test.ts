@@ -74,6 +74,33 @@ t.test('a group is read with its partitions, and deleted', async (t) => {
   t.match((await api('GET', '/v1/leases/outbox')).body, { holderCount: 2 }, 'the lease is still held')
 })
 
+t.test('a job has its last ten runs, newest first', async (t) => {
+  const { api, outcomes } = await start(t)
+  const runsOf = async (name: string) => ((await api('GET', `/v1/jobs/${name}`)).body as Body<'Job'>).runs!
+  for (let run = 0; run < 9; run++) await outcomes.run('nightly', SUCCEEDED)
+  await outcomes.run('nightly', {})
+  await outcomes.run('nightly', failed(HOSTILE_TEXT), { holder: 'web-2' })
+  const token = await outcomes.start('nightly', { attempts: 2, atLeastMs: 600_000 })
+  const runs = await runsOf('nightly')
+  t.equal(runs.length, 10)
+  t.match(runs.slice(0, 4), [
+    { token, holder: 'web-1', slot: 0, start: TIME, end: null, durationMs: null, attempt: 1, result: 'running' },
+    { holder: 'web-2', end: TIME, attempt: null, result: 'failed', error: HOSTILE_TEXT },
+    { result: 'stopped', error: null },
+    { result: 'succeeded', error: null },
+  ])
+  t.equal(runs[1]!.durationMs, Date.parse(runs[1]!.end!) - Date.parse(runs[1]!.start))
+  await outcomes.end('nightly', token, SUCCEEDED)
+  t.match((await runsOf('nightly'))[0], { token, result: 'succeeded' }, 'the kept grant is no run')
+  t.notOk('runs' in ((await api('GET', '/v1/jobs')).body as Body<'JobPage'>).jobs[0]!, 'the list has none')
+
+  await outcomes.startGroup('outbox')
+  t.same(await runsOf('outbox'), [], 'nor has a group')
+  const held = await start(t, { holdFormat: 7 })
+  await held.outcomes.run('nightly', SUCCEEDED)
+  t.same((await held.api('GET', '/v1/jobs/nightly')).body.runs, [], 'nor a job before format 8')
+})
+
 t.test('every backoff has its cause', async (t) => {
   const { api } = await start(t)
   const acquire = () => api('PUT', '/v1/leases/g', { holder: 'a', record: 'partition', ttlMs: 600_000 })

@@ -19,6 +19,16 @@ async function start(t: Test, setup: ReplicaSetup = {}) {
   return { cli, out: async (line: string) => (await cli(line)).out, outcomes: new Outcomes(sendTo(served.url)) }
 }
 
+async function cliOfMock(t: Test, respond: (url: string | undefined) => [status: number, body: string]) {
+  const server = createServer(({ url }, response) => {
+    const [status, body] = respond(url)
+    response.writeHead(status, { 'content-type': 'application/json' }).end(body)
+  }).listen(0, '127.0.0.1')
+  t.teardown(() => void server.close())
+  await once(server, 'listening')
+  return cliOf(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+}
+
 /** The cells of each line, with `AGE` and `TIME` in place of those. */
 const rowsOf = (text: string): string[] =>
   text
@@ -27,6 +37,9 @@ const rowsOf = (text: string): string[] =>
     .replaceAll(/\d{4}-\S+Z/g, 'TIME')
     .replaceAll(/ {2,}/g, '|')
     .split('\n')
+
+/** The rows of the first table of `jobs get`. */
+const runsOf = (text: string): string[] => rowsOf(text.split('\n\n')[1]!)
 
 t.test('jobs are listed, shown, completed and deleted', async (t) => {
   const { cli, out, outcomes } = await start(t)
@@ -68,7 +81,10 @@ t.test('jobs are listed, shown, completed and deleted', async (t) => {
     '1|unowned|-|AGE|0|-|0|-',
     '0|ok|relay-1|AGE|0|-|0|-',
   ])
-  t.match(await out('jobs get a/daily'), /\nexpected +every 25 h, due \S+Z\n(.*\n)*running on +-\n$/)
+  t.match(
+    await out('jobs get a/daily'),
+    /\nexpected +every 25 h, due \S+Z\n(.*\n)*running on +-\n\nRUN START .*\n.* succeeded\n$/,
+  )
   t.match(JSON.parse(await out('jobs get a/daily --json')), { status: 'ok', slots: [{ slot: 0 }] })
   t.match(await out('__complete jobs '), /^get\t.*\ndelete\t.*\n$/)
   t.equal(await out('__complete jobs delete a/'), 'a/leader\tunowned\na/daily\tok\n')
@@ -105,24 +121,86 @@ t.test('history and watch show the attempts of a window', async (t) => {
   const expected = [
     'TIME|granted|nightly|web-1|1|acquire',
     'TIME|expired|nightly|web-1|1|expired; work failed: expired',
-    'TIME|granted|nightly|web-1|2|kept-after-release',
-    'TIME|expired|nightly|web-1|2|kept-after-release',
+    'TIME|kept|nightly|web-1|2|kept-after-release',
+    'TIME|keptEnded|nightly|web-1|2|kept-after-release',
     'TIME|granted|nightly|web-2|3|acquire',
     'TIME|released|nightly|web-2|3|released; work succeeded',
-    'TIME|granted|nightly|web-2|4|kept-after-release',
+    'TIME|kept|nightly|web-2|4|kept-after-release',
   ]
   t.same(rowsOf(await out('history nightly')).slice(1), expected)
   const { events } = JSON.parse(await out('history nightly --json'))
   t.same(rowsOf(await out(`watch --after ${events[0].cursor} --count 6`)), expected.slice(1))
   t.same(cellsWithPrincipal(events[5]).slice(-3), ['released', events[5].principal, 'work succeeded'])
   t.match(await out('history --verify'), /^verified 7 changes/)
+  t.match(
+    events.slice(2, 4),
+    [
+      { type: 'granted', cause: 'release' },
+      { type: 'expired', cause: 'release' },
+    ],
+    'the JSON has the stored types',
+  )
+  t.match(await out('lease get nightly'), /\nstate +kept \(its run has ended\)\n/)
+  await outcomes.start('other')
+  t.match(rowsOf(await out('lease list')).slice(1), [/^nightly\|.*\|kept\|/, /^other\|.*\|held\|/])
+  t.match(JSON.parse(await out('lease get nightly --json')), { state: 'held', ttlMs: 0 })
+  t.match(runsOf(await out('jobs get nightly')), [
+    'RUN START|DURATION|HOLDER|ATTEMPT|RESULT',
+    /^TIME\|[\d.]+ m?s\|web-2\|2\|succeeded$/,
+    /^TIME\|[\d.]+ m?s\|web-1\|1\|failed: expired$/,
+  ])
+})
+
+t.test('a job that is being retried is ok, and marked', async (t) => {
+  const { out, outcomes } = await start(t)
+  const token = await outcomes.start('nightly', { attempts: 3, retryDelayMs: 600_000 })
+  t.match(await out('jobs'), /job +ok +web-1/, 'the first attempt is no retry')
+  await outcomes.end('nightly', token, failed('TypeError'))
+  t.equal(rowsOf(await out('jobs --status ok'))[1], 'nightly|job|ok (retrying)|-|-|1|TypeError on web-1, AGE')
+  for (const line of ['jobs get nightly', 'lease get nightly'])
+    t.match(await out(line), /\nstatus +ok \(retrying\)\n(.*\n)*attempts +1 of 3, retrying\n/, line)
+})
+
+t.test('a leader is explained by its terms', async (t) => {
+  const { out, outcomes } = await start(t)
+  const leader = { record: 'leader' }
+  await outcomes.run('leader', {}, leader)
+  for (const error of ['TypeError', 'RangeError']) await outcomes.run('leader', failed(error, { runs: 5 }), leader)
+  await outcomes.report('leader', await outcomes.start('leader', leader), SUCCEEDED)
+  t.equal(rowsOf(await out('jobs'))[1], 'leader|leader|failing|web-1|AGE|2 terms|RangeError on web-1, AGE')
+  const text = await out('jobs get leader')
+  t.match(text, /\nfailures +its last 2 terms ended in an error or an expiry\n/)
+  t.match(runsOf(text), [
+    'TERM START|DURATION|HOLDER|RESULT',
+    /^TIME\|\d+ s\|web-1\|running$/,
+    /\|failed: RangeError$/,
+    /\|failed: TypeError$/,
+    /\|stopped$/,
+  ])
+})
+
+t.test('runs have slots only if there are several', async (t) => {
+  const { out, outcomes } = await start(t)
+  for (const holder of ['a', 'b']) await outcomes.start('export', { slots: 2, holder })
+  const text = await out('jobs get export')
+  t.match(runsOf(text), ['RUN START|DURATION|HOLDER|SLOT|RESULT', /\|b\|1\|running$/, /\|a\|0\|running$/])
+  t.match(text, /\n\nSLOT .*\n0 .*\n1 .*\n$/)
+})
+
+t.test('there is no table of runs before format 8, or from a member that sends none', async (t) => {
+  const { out, outcomes } = await start(t, { holdFormat: 7 })
+  await outcomes.run('nightly', SUCCEEDED)
+  t.match(await out('jobs get nightly'), /\nrunning on +-\n$/)
+  const body = JSON.stringify({ ...JSON.parse(await out('jobs get nightly --json')), runs: undefined })
+  const oldCli = await cliOfMock(t, () => [200, body])
+  t.match(await oldCli('jobs get nightly'), { code: 0, out: /\nrunning on +-\n$/ })
 })
 
 t.test('errors and messages stay text', async (t) => {
   const { out, outcomes } = await start(t)
   await outcomes.startGroup('outbox', HOSTILE_TEXT, HOSTILE_TEXT)
   await outcomes.run('nightly', failed(HOSTILE_TEXT))
-  for (const line of ['jobs', 'jobs get outbox', 'lease get outbox', 'history', 'jobs --json']) {
+  for (const line of ['jobs', 'jobs get outbox', 'jobs get nightly', 'lease get outbox', 'history', 'jobs --json']) {
     const text = await out(line)
     t.match(text, /E\\u001b\[31m\\r\\nforged/, line)
     t.notMatch(text, /^forged|(?!\n)[\p{Cc}\p{Bidi_Control}]/mu, line)
@@ -137,13 +215,7 @@ t.test('an older format or member is explained', async (t) => {
   t.match(await cli('jobs get a'), { code: 1, err: /before format 7/ })
   t.match(await cli('jobs delete a'), { err: /needs format 7/ })
 
-  const old = createServer(({ url }, response) => {
-    response.writeHead(url === '/healthz' ? 200 : 404, { 'content-type': 'application/json' })
-    response.end(url === '/healthz' ? '{}' : '{"code":"ROUTE_NOT_FOUND"}')
-  }).listen(0, '127.0.0.1')
-  t.teardown(() => void old.close())
-  await once(old, 'listening')
-  const oldCli = cliOf(`http://127.0.0.1:${(old.address() as AddressInfo).port}`)
+  const oldCli = await cliOfMock(t, (url) => (url === '/healthz' ? [200, '{}'] : [404, '{"code":"ROUTE_NOT_FOUND"}']))
   for (const line of ['jobs', 'jobs get a', 'jobs delete a'])
     t.match(await oldCli(line), { code: 1, out: '', err: /too old to record outcomes/ }, line)
 })

@@ -106,7 +106,7 @@ t.test('history and watch mark a kept grant and its end', async (t) => {
   const post = async (action: string): Promise<number> =>
     (await fetch(`${server.url}/v1/leases/kept/${action}`, init)).status
   t.same([await post('renew'), await post('release')], [400, 200])
-  const expected = / released\n.* granted .* kept-after-release\n.* expired .* kept-after-release\n$/
+  const expected = / released\n.*Z +kept .* kept-after-release\n.*Z +keptEnded .* kept-after-release\n$/
   t.match((await text('watch', 'kept', '--after', cursor, '--count', '3')).out, expected)
   t.match((await text('history', 'kept')).out, expected)
 })
