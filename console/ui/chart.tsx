@@ -1,10 +1,10 @@
 /** A time-series chart. The legend shows the current values, or those under the pointer. */
 import type { JSX } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useMemo } from 'preact/hooks'
 import uPlot from 'uplot'
-import { useIsDark } from '../app/theme.js'
 import { formatNumber, formatTick, formatTime } from './format.js'
 import type { Tone } from './notice.js'
+import { type PlotOptions, type PlotTheme, usePlot } from './plot.js'
 import { getTimeZone } from './time-zone.js'
 
 export interface Series {
@@ -34,27 +34,12 @@ const TIME_STEPS_MS = [10, 15, 30, 60, 120, 300, 600, 1_800, 3_600].map((seconds
 const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
 
 export function Chart({ label, times, series, unit = '', spanMs = 0, height = 180 }: Props): JSX.Element {
-  const host = useRef<HTMLDivElement>(null)
-  const plot = useRef<uPlot | null>(null)
-  const [hovered, setHovered] = useState<number | null>(null)
-  const dark = useIsDark()
-  const zone = getTimeZone()
-  const shape = series.map(({ tone, style }) => `${tone} ${style}`).join()
-  useEffect(() => {
-    const element = host.current!
-    const size = { width: element.clientWidth, height }
-    const created = new uPlot({ ...size, ...plotOptions(series, spanMs, setHovered) }, undefined, element)
-    const observer = new ResizeObserver(() => created.setSize({ width: element.clientWidth, height }))
-    observer.observe(element)
-    plot.current = created
-    return () => {
-      observer.disconnect()
-      created.destroy()
-    }
-  }, [dark, zone, shape, spanMs, height])
-  useEffect(() => {
-    plot.current!.setData([[...times], ...series.map(({ values }) => [...values])])
-  }, [times, series, dark, zone, spanMs, height])
+  const { host, hovered } = usePlot({
+    height,
+    shape: [spanMs, ...series.map(({ tone, style }) => `${tone} ${style}`)].join(),
+    options: (theme) => plotOptions(series, spanMs, theme),
+    data: useMemo(() => [[...times], ...series.map(({ values }) => [...values])], [times, series]),
+  })
   const format = (value: number | null | undefined): string =>
     typeof value === 'number' ? `${formatNumber(value)}${unit}` : 'no data'
   const summary = series.map(({ label, values }) => {
@@ -78,21 +63,11 @@ export function Chart({ label, times, series, unit = '', spanMs = 0, height = 18
   )
 }
 
-function plotOptions(
-  series: readonly Series[],
-  spanMs: number,
-  onHover: (index: number | null) => void,
-): Omit<uPlot.Options, 'width' | 'height'> {
-  const css = getComputedStyle(document.body)
-  const color = (name: string): string => css.getPropertyValue(`--${name}`).trim()
-  const axis = { stroke: color('muted'), font: `12px ${css.fontFamily}`, ticks: { show: false } }
+function plotOptions(series: readonly Series[], spanMs: number, { color, xAxis, yAxis }: PlotTheme): PlotOptions {
   return {
     ms: 1,
     ...(getTimeZone() === 'utc' && { tzDate: (ms: number) => uPlot.tzDate(new Date(ms), 'Etc/UTC') }),
     padding: [8, 28, 0, 0],
-    legend: { show: false },
-    cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
-    hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)] },
     scales: {
       x: {
         range: ({ data }, min, max) => {
@@ -105,18 +80,15 @@ function plotOptions(
     },
     axes: [
       {
-        ...axis,
-        size: 26,
+        ...xAxis,
         space: 64,
         incrs: TIME_STEPS_MS,
-        grid: { show: false },
         values: (_plot, ticks, _axis, _space, stepMs) => ticks.map((tick) => formatTick(tick, stepMs)),
       },
       {
-        ...axis,
+        ...yAxis,
         size: 44,
         space: 22,
-        grid: { stroke: color('border'), width: 1 },
         values: (_, ticks) => ticks.map(COMPACT.format),
       },
     ],

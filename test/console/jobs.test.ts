@@ -10,6 +10,13 @@ import {
   needsAttention,
   partitionsOf,
 } from '@leasehold/console/views/jobs/model.js'
+import {
+  durationMsOf,
+  durationScaleOf,
+  type Run,
+  resultOf,
+  startLabelsOf,
+} from '@leasehold/console/views/jobs/run-model.js'
 import t from '#tap'
 
 const [EARLIER, LATER] = ['2026-11-22T03:00:00.000Z', '2026-11-22T04:00:00.000Z']
@@ -67,6 +74,44 @@ t.test('a job is OK only if its last run succeeded', async (t) => {
   )
   t.strictSame(labels({ status: 'failing', failing: true, overdue: true }), ['Failing', 'Overdue'])
   t.strictSame(labels({ status: 'paused' as Job['status'] }), ['paused'], "a newer member's status is not OK")
+})
+
+t.test('a retry and the terms of a leader explain a status that the count of failures does not', async (t) => {
+  const window = (state: 'running' | 'retrying', attempts: number) => ({ window: { state, attempts, attemptsMax: 3 } })
+  t.strictSame(labels(window('retrying', 1)), ['Retrying'])
+  t.strictSame(labels({ ...window('running', 2), heldCount: 1 }), ['Retrying'])
+  t.strictSame(labels({ ...window('running', 1), heldCount: 1 }), ['Running'])
+  t.strictSame(labels({ ...window('retrying', 0), lastSuccess: null }), ['No outcome'], 'its only acquire was canceled')
+  t.strictSame(labels({ ...window('retrying', 1), status: 'failing', failing: true }), ['Failing'])
+  const facts = (failures: number) => factsOf(job({ kind: 'leader', failing: true, failures }))
+  t.strictSame([0, 1, 3].flatMap(facts), ['its last 2 terms failed', 'its last 2 terms failed', '3 failures in a row'])
+})
+
+t.test('the scale of durations is linear unless that flattens many bars', async (t) => {
+  const minutes = [9, 10, 11, 12].map((count) => count * 60_000)
+  const wide = Array.from({ length: 10 }, (_, power) => 9 ** power)
+  t.match(durationScaleOf([0, 0]), { isLogarithmic: false, ticksMs: [0, 1] })
+  t.match(durationScaleOf([0, ...minutes]), { isLogarithmic: false, ticksMs: [0, 300_000, 600_000, 900_000] })
+  t.equal(durationScaleOf(wide).isLogarithmic, true)
+  for (const durationsMs of [[0], [0, 0, 1], minutes, wide, [0, 0, 0, 400 * 86_400_000], [400 * 86_400_000]]) {
+    const { ticksMs, heightOf } = durationScaleOf(durationsMs)
+    t.ok(
+      [...durationsMs, ...ticksMs].map(heightOf).every((height) => height >= 0 && height <= 1),
+      `${durationsMs} fit`,
+    )
+  }
+})
+
+t.test('a run that has not ended has its time so far, and the newest start always has a label', async (t) => {
+  const run = { start: EARLIER, durationMs: null, result: 'paused' } as unknown as Run
+  t.strictSame(
+    [2_500, -500].map((ms) => durationMsOf(run, Date.parse(EARLIER) + ms)),
+    [2_000, 0],
+  )
+  t.equal(durationMsOf({ ...run, durationMs: 0 }, Date.parse(LATER)), 0)
+  t.equal(resultOf(run).label, 'paused', "a newer member's result is shown as it is")
+  const days = [0, 1, 2, 3].map((day) => Date.parse(EARLIER) + day * 86_400_000)
+  t.match(startLabelsOf(days, 2), ['', /^Nov 2\d$/, '', /^Nov 2\d$/])
 })
 
 t.test('a group needs attention only if all its partitions are unowned', async (t) => {

@@ -116,8 +116,8 @@ t.test('events become grants, offers and lock-delays', async (t) => {
     event(6_500, 'revoked', 5, { vacant: true }),
   ]
   const holders = [
-    { holder: 'old', token: 1, state: 'held' },
-    { holder: 'a', token: 5, state: 'delayed' },
+    { holder: 'old', token: 1, state: 'held', ttlMs: 1_000 },
+    { holder: 'a', token: 5, state: 'delayed', ttlMs: 1_000 },
   ] as const
   t.strictSame(
     spansOf(events, holders).map((each) => `${each.token} ${each.kind}: ${describeSpan(each, T0 + 8_000)}`),

@@ -44,6 +44,8 @@ export function describeEvent(event: {
   const disruptive = DISRUPTIVE.includes(type) && cause !== 'release'
   const changed = change && ('subscribed' in change ? 'Subscribed' : CHANGE_LABELS[change.kind])
   if (changed) return { label: changed, section: 'quotas', disruptive }
+  if (isOfKeptGrant(event))
+    return { label: type === 'granted' ? 'Lease kept' : 'Keep ended', section: 'leases', disruptive }
   if (LEASE_TYPES.includes(type)) return { label: `Lease ${type}`, section: 'leases', disruptive }
   const words = type.replace(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`)
   const label = LABELS[type] ?? words.charAt(0).toUpperCase() + words.slice(1)
@@ -71,7 +73,9 @@ const CAUSES: Partial<Record<EventCause, string>> = {
 /** Why a lease changed. */
 export function describeCause(event: Body<'HistoryEvent'>): string {
   if (!isOfKeptGrant(event)) return CAUSES[event.cause] ?? event.cause
-  return event.type === 'granted' ? 'Kept after its release' : 'Ended as planned after its release'
+  return event.type === 'granted'
+    ? 'Not a run: the lease stays held after one'
+    : 'Ended as planned, with nothing running'
 }
 
 export type AnyEvent = Body<'HistoryEvent'> | Body<'ClusterEvent'>

@@ -1,5 +1,5 @@
 /** One job, leader or partition group: whether its work happened, why not, and who runs it. */
-import { workersNameOf } from '@leasehold/protocol'
+import { isFailingByTerms, isRetrying, workersNameOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, request } from '../../api/request.js'
@@ -15,6 +15,7 @@ import { Time } from '../../ui/time.js'
 import { describeKind, type Failure, isAbandoned, type Job } from './model.js'
 import { Partitions } from './partitions.js'
 import { ErrorName, LoadedJobs, RelativeTime, StatusBadges } from './parts.js'
+import { Runs } from './runs.js'
 
 export function JobDetail({ name, params }: { name: string } & ViewProps): JSX.Element {
   const may = useMay()
@@ -46,6 +47,7 @@ export function JobDetail({ name, params }: { name: string } & ViewProps): JSX.E
             <Findings job={job} />
             <Figures job={job} />
             {job.lastError !== null && <LastError job={job} failure={job.lastError} />}
+            <Runs job={job} />
             {job.kind === 'group' && <Partitions job={job} params={params} />}
           </>
         )}
@@ -68,6 +70,12 @@ function Findings({ job }: { job: Job }): JSX.Element {
             </>
           )}
           See <a href={href('leases', { name: workersNameOf(name) })}>which workers joined and left</a>.
+        </Notice>
+      )}
+      {isFailingByTerms(job) && (
+        <Notice tone="bad" runbook="leader-or-partitions-failing">
+          <strong>Its last 2 terms ended in an error or an expiry.</strong> It recovers when a term lasts 5 minutes, or
+          ends without an error.
         </Notice>
       )}
       {job.overdue && (
@@ -166,7 +174,7 @@ function LastError({ job, failure }: { job: Job; failure: Failure }): JSX.Elemen
   const part = slot === null ? 'the worker as a whole' : `${job.kind === 'group' ? 'partition' : 'slot'} ${slot}`
   const repeats = job.kind !== 'group' && job.failures > 1 && `${formatNumber(job.failures)} failures in a row`
   return (
-    <Card title="Last error" note={job.failing ? repeats : 'not failing now'}>
+    <Card title="Last error" note={job.failing ? repeats : isRetrying(job) ? 'being retried' : 'not failing now'}>
       <dl class="job-facts">
         <dt>Error</dt>
         <dd>
@@ -210,7 +218,7 @@ function DeleteRecords({ job: { name, heldCount, window } }: { job: Job }): JSX.
         request('DELETE', path`jobs/${name}`, { headers: { 'idempotency-key': idempotencyKey } })
       }
     >
-      {isInUse && <strong>It is still in use, and deleting resets its failures, backoffs and attempts. </strong>}
+      {isInUse && <strong>It is still in use, and deleting resets its runs, failures and backoffs. </strong>}
       Use this for work that is retired: it is no longer reported as failing, overdue or unowned. Its lease and history
       are not affected. If it runs again, it gets new records.
     </Action>

@@ -1,4 +1,5 @@
 /** The words and tones for the outcomes of jobs, leaders and partition groups, and the order of a group's partitions. */
+import { isFailingByTerms, isRetrying } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { Anchor } from '../../app/runbook-anchors.js'
 import { formatCount, formatDuration, formatNumber } from '../../ui/format.js'
@@ -61,9 +62,11 @@ export function conditionsOf(job: JobSummary): Condition[] {
 }
 
 /** The status `ok` only means that no problem is known. A job is shown as OK only if its last run succeeded. */
-function conditionWithoutProblem({ status, kind, heldCount, lastStart, lastSuccess }: JobSummary): Condition {
+function conditionWithoutProblem(job: JobSummary): Condition {
+  const { status, kind, heldCount, lastStart, lastSuccess } = job
   if (status !== 'ok') return { label: status, tone: 'warn' }
   if (kind !== 'job') return OK
+  if (isRetrying(job)) return { label: 'Retrying', tone: 'info' }
   if (heldCount > 0) return { label: 'Running', tone: 'info' }
   return lastSuccess !== null && Date.parse(lastSuccess) >= Date.parse(lastStart) ? OK : { label: 'No outcome' }
 }
@@ -81,6 +84,7 @@ export function factsOf(job: JobSummary): string[] {
     job.workersFailing && 'a worker keeps failing',
     hangingCalls > 0 && formatCount(hangingCalls, 'hanging call'),
     isGroup && job.unowned && `${formatShare(job.slotCount - job.heldCount, job)} unowned`,
+    isFailingByTerms(job) && 'its last 2 terms failed',
     !isGroup && failures > 1 && `${formatNumber(failures)} failures in a row`,
     window?.state === 'running' && `attempt ${window.attempts} of ${window.attemptsMax}`,
     window?.state === 'retrying' && `${formatCount(window.attemptsMax - window.attempts, 'attempt')} left`,

@@ -1,4 +1,5 @@
 /** One lease: who holds it and since when, who waits, and what happened before. */
+import { shownStateOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useMemo, useRef, useState } from 'preact/hooks'
@@ -53,7 +54,8 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
       <Outcome poll={outcome} />
     </>
   )
-  const badge = lease.data === undefined ? isFree && <Badge>Free</Badge> : <StateBadge state={lease.data.state} />
+  const badge =
+    lease.data === undefined ? isFree && <Badge>Free</Badge> : <StateBadge state={shownStateOf(lease.data)} />
   const badges = (
     <>
       {badge}
@@ -177,10 +179,7 @@ function Free({ spans, nowMs }: { spans: readonly Span[]; nowMs: number }): JSX.
               <Text>{last.holder}</Text>
             </span>
           </Stat>
-          <Stat
-            label={`Last grant ${last.kind === 'kept' ? 'ended' : last.kind}`}
-            note={`At ${formatTime(last.endMs!)}`}
-          >
+          <Stat label={`Last grant ${last.kind}`} note={`At ${formatTime(last.endMs!)}`}>
             {formatDuration(nowMs - last.endMs!)} ago
           </Stat>
         </>
@@ -191,19 +190,24 @@ function Free({ spans, nowMs }: { spans: readonly Span[]; nowMs: number }): JSX.
 
 const LABELS = {
   held: { holder: 'Holder', since: 'Held for', left: 'Time left' },
+  kept: { holder: 'Last run by', since: 'Kept for', left: 'Time left' },
   offered: { holder: 'Offered to', since: 'Offered for', left: 'Time left to claim' },
   delayed: { holder: 'Last holder', since: 'Delayed for', left: 'Lock-delay left' },
 } as const
 
 function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; nowMs: number }): JSX.Element {
-  const { name, holder, token, state, ttlMs, remainingMs, waiters, heldSince, waitingSince, holderCount } = props.lease
+  const { name, holder, token, ttlMs, remainingMs, waiters, heldSince, waitingSince, holderCount } = props.lease
+  const state = shownStateOf(props.lease)
   const startMs = startMsOf(props.lease.holders[0]!, props.spans)
   const labels = LABELS[state]
   const fromHistory = startMs === null ? 'Unknown' : formatDuration(props.nowMs - startMs)
   const whyUnknown = useMay()('history:read', name) ? 'Not in the loaded history' : 'Needs history:read'
   return (
     <Stats>
-      <Stat label={holderCount > 1 ? 'Oldest holder' : labels.holder} note={`Token ${token}`}>
+      <Stat
+        label={holderCount > 1 ? 'Oldest holder' : labels.holder}
+        note={state === 'kept' ? 'Its run has ended' : `Token ${token}`}
+      >
         <span class="lease-holder">
           <Text>{holder}</Text>
         </span>
@@ -211,7 +215,7 @@ function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; 
       <Stat label={labels.since} note={startMs === null ? whyUnknown : `Since ${formatTime(startMs)}`}>
         {heldSince === undefined || state === 'delayed' ? fromHistory : <Since at={heldSince} />}
       </Stat>
-      <Stat label={labels.left} note={state === 'held' && ttlMs > 0 ? `TTL ${formatDuration(ttlMs)}` : undefined}>
+      <Stat label={labels.left} note={state === 'held' ? `TTL ${formatDuration(ttlMs)}` : undefined}>
         <TimeLeft remainingMs={remainingMs} readAt={props.readAt} />
       </Stat>
       <Stat label="Waiters" note={waitingSince === undefined ? 'In the queue' : `Since ${formatTime(waitingSince)}`}>

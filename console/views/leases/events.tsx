@@ -27,6 +27,11 @@ function classOf(event: Feed['events'][number]): string {
   return isOfKeptGrant(event) || isFailedRelease(event) ? '' : (CLASSES[event.type] ?? '')
 }
 
+function labelOf(event: Feed['events'][number]): string {
+  if (!isOfKeptGrant(event)) return event.type
+  return event.type === 'granted' ? 'kept' : 'keep ended'
+}
+
 /** A page is identified by its newest event, so that it stays in place while new events arrive. */
 export function Events({ feed: { events, altered }, params }: { feed: Feed } & ViewProps): JSX.Element {
   const end = events.findLastIndex(({ seq }) => seq <= Number(params.event)) + 1 || events.length
@@ -44,7 +49,7 @@ export function Events({ feed: { events, altered }, params }: { feed: Feed } & V
             title: 'Event',
             cell: (event) => (
               <>
-                <span class={`badge ${classOf(event)}`}>{event.type}</span>{' '}
+                <span class={`badge ${classOf(event)}`}>{labelOf(event)}</span>{' '}
                 {altered.includes(event.seq) && <Badge tone="bad">wrong hash</Badge>}
               </>
             ),

@@ -1,4 +1,5 @@
 /** The cells that describe a holder, in the list and on the detail page. */
+import { shownStateOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { formatDuration } from '../../ui/format.js'
@@ -20,7 +21,8 @@ export function startMsOf({ token, state, heldSince }: Holder, spans: readonly S
   return startMs ?? (heldSince === undefined || state === 'delayed' ? null : Date.parse(heldSince))
 }
 
-export function StateBadge({ state }: { state: Holder['state'] }): JSX.Element {
+export function StateBadge({ state }: { state: Holder['state'] | 'kept' }): JSX.Element {
+  if (state === 'kept') return <Badge>Kept</Badge>
   if (state === 'held') return <Badge tone="info">Held</Badge>
   return state === 'offered' ? <Badge>Offered</Badge> : <Badge tone="warn">Lock-delay</Badge>
 }
@@ -35,6 +37,6 @@ export function TimeLeft(props: { remainingMs: number; readAt: number; ofMs?: nu
 
 /** The TTL applies only to a grant, not to an offer or a lock-delay. */
 export function HolderTimeLeft({ holder, readAt }: { holder: Holder; readAt: number }): JSX.Element {
-  const ofMs = holder.state === 'held' && holder.ttlMs > 0 ? holder.ttlMs : undefined
+  const ofMs = shownStateOf(holder) === 'held' ? holder.ttlMs : undefined
   return <TimeLeft remainingMs={holder.remainingMs} readAt={readAt} ofMs={ofMs} />
 }

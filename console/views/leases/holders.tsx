@@ -1,6 +1,6 @@
 /** The current holders of a lease, and its wait queue. */
 
-import { LIMITS } from '@leasehold/protocol'
+import { LIMITS, shownStateOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query, request } from '../../api/request.js'
@@ -64,7 +64,7 @@ export function Holders({
           },
           { title: 'Token', kind: 'number', cell: ({ token }) => token },
           holders.some(({ slots }) => slots > 1) && { title: 'Slot', kind: 'number', cell: ({ slot }) => slot },
-          holders.length > 1 && { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
+          holders.length > 1 && { title: 'State', cell: (holder) => <StateBadge state={shownStateOf(holder)} /> },
           { title: 'Since', cell: since },
           { title: 'Time left', cell: (holder) => <HolderTimeLeft holder={holder} readAt={readAt} /> },
           mayRevoke && {
@@ -81,7 +81,8 @@ export function Holders({
 }
 
 /** The request names the token, so it cannot end a grant that began after the user looked. */
-function Revoke({ name, holder: { holder, token } }: { name: string; holder: Holder }): JSX.Element {
+function Revoke({ name, holder: grant }: { name: string; holder: Holder }): JSX.Element {
+  const { holder, token } = grant
   return (
     <Action
       label="Revoke"
@@ -95,8 +96,10 @@ function Revoke({ name, holder: { holder, token } }: { name: string; holder: Hol
         request('DELETE', path`leases/${name}` + query({ token }), { headers: { 'idempotency-key': idempotencyKey } })
       }
     >
-      This ends the grant of <Text>{holder}</Text> with token {token}, and no other. The holder may keep working until
-      it notices, possibly after its successor has started.
+      This ends the grant of <Text>{holder}</Text> with token {token}, and no other.{' '}
+      {shownStateOf(grant) === 'kept'
+        ? 'Its run has ended, and the next caller can then run the job again.'
+        : 'The holder may keep working until it notices, possibly after its successor has started.'}
     </Action>
   )
 }

@@ -1,4 +1,5 @@
 /** The table of leases in the Leases view, and the columns that the overview shares with it. */
+import { shownStateOf } from '@leasehold/protocol'
 import type { JSX } from 'preact'
 import { href } from '../../app/route.js'
 import { formatNumber } from '../../ui/format.js'
@@ -51,7 +52,7 @@ export function LeaseTable({ leases, readAt }: { leases: readonly Lease[]; readA
         columns={[
           LEASE_COLUMNS.name,
           LEASE_COLUMNS.holder,
-          { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
+          { title: 'State', cell: (lease) => <StateBadge state={shownStateOf(lease)} /> },
           { title: 'Time left', cell: ({ holders }) => <HolderTimeLeft holder={holders[0]!} readAt={readAt} /> },
           LEASE_COLUMNS.age,
           {

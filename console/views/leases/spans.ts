@@ -1,11 +1,11 @@
 /** Turns a lease's events into spans of time: grants, offers and lock-delays. */
 
-import { type EventBody, isOfKeptGrant } from '@leasehold/protocol'
+import { type EventBody, isOfKeptGrant, shownStateOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import { formatCount, formatDuration } from '../../ui/format.js'
 
 /**
- * A grant that has ended has the kind of its last event, except that a kept grant stays `kept` when it expires,
+ * A grant that has ended has the kind of its last event, except that a kept grant stays `kept`,
  * and that the release of a failed run is `failed`.
  */
 export type SpanKind =
@@ -32,9 +32,9 @@ export interface Span {
   end?: EventBody
 }
 
-export type CurrentHolder = Pick<Body<'Lease'>, 'holder' | 'token' | 'state'>
+export type CurrentHolder = Pick<Body<'Lease'>, 'holder' | 'token' | 'state' | 'ttlMs'>
 
-const KINDS = { held: 'held', offered: 'offer', delayed: 'delay' } as const
+const KINDS = { held: 'held', kept: 'kept', offered: 'offer', delayed: 'delay' } as const
 
 const newSpan = (
   { holder, token }: { holder: string; token: number },
@@ -84,33 +84,35 @@ export function spansOf(events: readonly EventBody[], holders: readonly CurrentH
       add(newSpan(event, isOfKeptGrant(event) ? 'kept' : 'held', atMs))
     } else {
       const span = open ?? add(newSpan(event, event.cause === 'unclaimed' ? 'offer' : 'held', null))
-      const kind = span.kind === 'offer' ? 'offer' : endKindOf(event)
+      const kind = span.kind === 'offer' || span.kind === 'kept' ? span.kind : endKindOf(event)
       Object.assign(span, { endMs: atMs, end: event, kind })
     }
     previous = event
   }
   for (const holder of holders) {
     const last = latest.get(holder.token)
-    if (last === undefined) add(newSpan(holder, KINDS[holder.state], null))
+    if (last === undefined) add(newSpan(holder, KINDS[shownStateOf(holder)], null))
     else if (holder.state === 'delayed' && last.kind !== 'delay' && last.endMs !== null)
       add(newSpan(holder, 'delay', last.endMs))
   }
   return spans.sort((a, b) => (a.startMs ?? 0) - (b.startMs ?? 0))
 }
 
-export const isGrant = ({ kind }: Span): boolean => kind !== 'offer' && kind !== 'delay'
+/** Whether a client had it, and could work under it. */
+export const isGrant = ({ kind }: Span): boolean => kind !== 'offer' && kind !== 'delay' && kind !== 'kept'
 
 /** What happened, such as "Held for 4 s, then expired after 3 renewals". */
 export function describeSpan({ kind, startMs, endMs, end }: Span, nowMs: number): string {
   const length =
     startMs === null ? 'since before the loaded history' : `for ${formatDuration((endMs ?? nowMs) - startMs)}`
   if (kind === 'delay') return `Lock-delay ${length}${endMs === null ? ' so far' : ''}`
-  if (kind === 'kept') return `Kept after its release ${length}${endMs === null ? ' so far' : ''}`
+  const by = end?.type === 'revoked' ? ` by ${end.principal}` : ''
+  if (kind === 'kept')
+    return `Kept after a run ${length}${endMs === null ? ' so far' : ''}${by && `, then revoked${by}`}`
   const subject = `${kind === 'offer' ? 'Offered' : 'Held'} ${length}`
   if (end === undefined) return `${subject}, ${kind === 'offer' ? 'not claimed yet' : 'and still held'}`
   if (end.type === 'granted') return `${subject}, then claimed`
   if (end.cause === 'unclaimed') return `${subject}, and never claimed`
-  const by = end.type === 'revoked' ? ` by ${end.principal}` : ''
   const ending = kind === 'failed' ? `failed with ${end.outcome?.error ?? 'an error'}` : `${end.type}${by}`
   return `${subject}, then ${ending}${end.renewals > 0 ? ` after ${formatCount(end.renewals, 'renewal')}` : ''}`
 }

@@ -21,7 +21,7 @@ const KINDS: Readonly<Record<SpanKind, { label: string; symbol?: string }>> = {
   held: { label: 'Held now', symbol: 'M3 2l4 4-4 4M7 2l4 4-4 4' },
   released: { label: 'Released', symbol: 'M2 6.5l3 3 5-7' },
   failed: { label: 'Failed', symbol: 'M6 2v5M6 9.5v.5' },
-  kept: { label: 'Kept', symbol: 'M4 2.5v7M8 2.5v7' },
+  kept: { label: 'Kept after a run', symbol: 'M4 2.5v7M8 2.5v7' },
   transferred: { label: 'Transferred', symbol: 'M1.5 6h9M7 2.5 10.5 6 7 9.5' },
   expired: { label: 'Expired', symbol: 'M6 1.2a4.8 4.8 0 1 0 .01 0M6 3.5V6l2 1' },
   revoked: { label: 'Revoked', symbol: 'M2.5 2.5l7 7M9.5 2.5l-7 7' },

@@ -5,7 +5,8 @@ import type { Locator, Page } from 'playwright-core'
 import { containing, type Test } from '#tap'
 import { waitFor } from '../../support/until.js'
 import { painted } from '../browser.js'
-import { type ConsoleFixture, confirmAction, DESKTOP, pollNow, WRITES_AT_ONCE } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow, WRITES_AT_ONCE } from '../fixture.js'
+import { saveScreenshots } from '../screenshots.js'
 
 const HOUR_MS = 3_600_000
 const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script>\n\u202eשלום'
@@ -118,17 +119,19 @@ export async function jobPaging(t: Test, fixture: ConsoleFixture): Promise<void>
 export async function jobAttempts(t: Test, fixture: ConsoleFixture): Promise<void> {
   const work = new Work(t, fixture)
   const name = 'retried/report'
-  const options = { attempts: 3, atLeastMs: HOUR_MS, expectEveryMs: 25 * HOUR_MS }
+  const options = { attempts: 3, atLeastMs: HOUR_MS, expectEveryMs: 25 * HOUR_MS, retryDelayMs: HOUR_MS }
   await work.runJob(name, failure('DatabaseError 28P01'), options)
   const page = await fixture.open(detail(name, 'leases'))
   await card(page, 'Outcome').getByText('DatabaseError 28P01').waitFor()
-  t.strictSame(await texts(page, '.page-head .badge'), ['Held', 'Failing'], 'a held lease shows that its work fails')
+  t.strictSame(await texts(page, '.page-head .badge'), ['Kept'], 'a retry needs no attention')
   await card(page, 'Events').getByText('DatabaseError 28P01').waitFor()
   await page.locator('.span.span-failed').waitFor()
   await fixture.audit(t, page)
 
   await page.getByRole('link', { name: 'Open in Jobs' }).click()
   t.match(await stat(page, 'Attempts').innerText(), /1 of 3\s+Waiting for a retry/)
+  t.strictSame(await texts(page, '.page-head .badge'), ['Job', 'Retrying'])
+  t.match(await card(page, 'Last error').innerText(), /being retried/)
   t.match(await stat(page, 'Due').innerText(), /in 1 d.*Expected every 1 d 1 h/s)
   t.equal(await page.getByRole('link', { name: 'Open the lease' }).getAttribute('href'), detail(name, 'leases'))
   await page.getByRole('link', { name: 'Search the history' }).click()
@@ -139,6 +142,103 @@ export async function jobAttempts(t: Test, fixture: ConsoleFixture): Promise<voi
   await page.getByText('No outcomes are recorded for this name').waitFor()
   t.equal((await fixture.http('GET', `jobs/${encodeURIComponent(name)}`)).status, 404)
   t.equal((await fixture.http('GET', at(name))).status, 200, 'the lease stays')
+}
+
+/** The job as if its runs had taken this long, newest first. A job runs daily; a retry or a term follows at once. */
+function withDurations(job: Body<'Job'>, durationsMs: readonly number[]): Body<'Job'> {
+  const iso = (ms: number): string => new Date(ms).toISOString()
+  let endMs = Date.now()
+  const runs = job.runs!.map((run, index) => {
+    const durationMs = durationsMs[index]!
+    const times = { start: iso(endMs - durationMs), ...(run.end !== null && { end: iso(endMs), durationMs }) }
+    endMs -= durationMs + (run.attempt === 1 ? 24 * HOUR_MS : 2_000)
+    return { ...run, ...times }
+  })
+  const endOf = (result: string): string => runs.find((run) => run.result === result)!.end!
+  const lastSuccess = job.kind === 'job' ? endOf('succeeded') : job.lastSuccess
+  const dueAt = job.dueAt && iso(Date.parse(lastSuccess!) + job.expectEveryMs!)
+  const lastError = { ...job.lastError!, at: endOf('failed') }
+  return { ...job, runs, lastStart: runs[0]!.start, lastSuccess, dueAt, lastError }
+}
+
+/** Reloads the page, which then gets `json` for its job. */
+async function showJob(page: Page, json: object): Promise<void> {
+  await page.unrouteAll()
+  await page.route(/\/v1\/jobs\//, (route) => route.fulfill({ json, headers: { date: new Date().toUTCString() } }))
+  await page.reload()
+  await stat(page, 'Last start').waitFor()
+}
+
+async function savePage(page: Page, view: string): Promise<void> {
+  await page.setViewportSize({ ...PHONE, height: 1_500 })
+  await saveScreenshots(page, `${view}-phone`)
+  await page.setViewportSize({ ...DESKTOP, height: 1_240 })
+  await saveScreenshots(page, view)
+  await page.setViewportSize(DESKTOP)
+}
+
+export async function jobRuns(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const work = new Work(t, fixture)
+  const name = 'billing/invoices'
+  const options = { attempts: 3, atLeastMs: HOUR_MS, retryDelayMs: 1, expectEveryMs: 25 * HOUR_MS }
+  const refused = failure('Error ECONNREFUSED', 1, { message: 'connect ECONNREFUSED 10.0.4.7:5432' })
+  const reports = [SUCCESS, SUCCESS, failure('timeout'), SUCCESS, SUCCESS, SUCCESS, SUCCESS, refused, refused, refused]
+  for (const [index, report] of reports.entries()) {
+    const run = () => work.runJob(name, report, { ...options, holder: `cron-${1 + (index % 3)}` }).then(() => true)
+    await waitFor('the backoff has ended', () => run().catch(() => false))
+    if (report === SUCCESS) await fixture.api('DELETE', at(name))
+  }
+  const page = await fixture.open(detail(name))
+  const chart = card(page, 'Last runs').getByRole('img')
+  t.match(await chart.getAttribute('aria-label'), /^The duration of each run: 4 failed, 6 succeeded\. Shortest/)
+  t.strictSame(await texts(page, '.job-runs th'), ['Start', 'Duration', 'Holder', 'Attempt', 'Result'])
+  t.equal((await texts(page, 'td[data-label="Attempt"]')).join(''), '3211112111')
+  t.equal((await texts(page, 'td[data-label="Result"]'))[0], 'Failed Error ECONNREFUSED')
+
+  const job = await fixture.api<Body<'Job'>>('GET', `jobs/${encodeURIComponent(name)}`)
+  const durationsMs = [31, 30, 0, 410, 385, 362, 371, 600, 344, 330].map((seconds) => seconds * 1_000)
+  await showJob(page, withDurations(job, durationsMs))
+  await page.getByText('Duration, oldest first').waitFor()
+  t.equal((await texts(page, 'td[data-label="Duration"]'))[2], '0 ms')
+  await fixture.audit(t, page)
+  await savePage(page, 'job')
+  await chart.hover({ position: { x: 100, y: 100 } })
+  await page.getByText(/^5 min 30 s from /).waitFor()
+  await page.mouse.move(0, 0)
+
+  await showJob(page, { ...job, runs: undefined })
+  t.equal(await card(page, 'Last runs').count(), 0, 'an older member sends no runs')
+}
+
+export async function leaderTerms(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const work = new Work(t, fixture)
+  const name = 'search/indexer'
+  const crash = failure('TypeError', 1, { runs: 5 })
+  const reports = [SUCCESS, {}, SUCCESS, failure('expired'), SUCCESS, {}, SUCCESS, crash, crash]
+  for (const [index, report] of reports.entries())
+    await work.send(name, 'release', await work.start(name, 'leader', { holder: `indexer-${index % 3}` }), report)
+  const token = await work.start(name, 'leader', { holder: 'indexer-0' })
+  await work.send(name, 'renew', token, SUCCESS)
+  const page = await fixture.open(detail(name))
+  await page.getByText('Its last 2 terms ended in an error or an expiry').waitFor()
+  t.strictSame(await texts(page, '.job-runs th'), ['Start', 'Duration', 'Holder', 'Result'])
+  t.match((await texts(page, 'td[data-label="Duration"]'))[0], / so far$/)
+
+  const job = await fixture.api<Body<'Job'>>('GET', `jobs/${encodeURIComponent(name)}`)
+  const durationsMs = [95_000, 4_200, 850, 71 * HOUR_MS, 0, 26 * HOUR_MS, 1_500_000, 5 * HOUR_MS, 12, 50 * HOUR_MS]
+  await showJob(page, withDurations(job, durationsMs))
+  await card(page, 'Last terms').getByText('Duration (log scale)').waitFor()
+  await savePage(page, 'leader')
+
+  await page.unrouteAll()
+  await work.send(name, 'release', token, failure(HOSTILE.padEnd(120, 'W'), 1, { runs: 2 }))
+  await work.start(name, 'leader', { holder: 'h'.repeat(255) })
+  await pollNow(page)
+  await card(page, 'Last terms').getByText(ESCAPED).waitFor()
+  await fixture.audit(t, page)
+  await page.setViewportSize({ width: 800, height: 800 })
+  const [table, frame] = [await page.getByRole('table').boundingBox(), await card(page, 'Last terms').boundingBox()]
+  t.ok(table!.width < frame!.width, 'the table fits its card on a tablet')
 }
 
 export async function largeGroup(t: Test, fixture: ConsoleFixture): Promise<void> {

@@ -157,17 +157,25 @@ export async function leaseKept(t: Test, fixture: ConsoleFixture): Promise<void>
   const name = 'kept/nightly'
   await fixture.api('POST', `${at(name)}/release`, { token: await acquire(fixture, name, 'a'), keepMs: 100 })
   const page = await fixture.open(detail(name))
-  await page.getByText('Last grant ended').waitFor()
-  t.strictSame((await column(page, 'Events', 'Cause')).slice(0, 2), [
-    'Ended as planned after its release',
-    'Kept after its release',
-  ])
+  await page.getByText('Last grant released').waitFor()
+  await page.getByText('Ended as planned').waitFor()
+  t.match(await column(page, 'Events', 'Event'), [/^keep ended/, /^kept/, /^released/, /^granted/])
+  t.match((await column(page, 'Events', 'Cause'))[1], /^Not a run/)
+  t.equal(await page.getByText('1 grant', { exact: true }).count(), 1, 'the kept grant is not counted')
   t.equal(await page.locator('main :is(.span.span-expired, .badge.warn)').count(), 0, 'nothing looks like a failure')
   await saveScreenshots(page, 'kept')
   await page.goto(`${fixture.url}/console/#/history`)
-  const row = page.locator('.event-table tr', { hasText: 'Ended as planned' })
+  const row = page.locator('.event-table tr', { hasText: name }).filter({ hasText: 'Keep ended' })
   await row.waitFor()
   t.equal(await row.locator('.warn').count(), 0)
+
+  await fixture.api('POST', `${at(name)}/release`, { token: await acquire(fixture, name, 'b'), keepMs: 600_000 })
+  await page.goto(`${fixture.url}/console/#/leases?prefix=kept/`)
+  await page.getByRole('table', { name: 'Leases' }).getByText('Kept', { exact: true }).waitFor()
+  await page.getByRole('link', { name }).click()
+  await page.getByText('Its run has ended', { exact: true }).waitFor()
+  await fixture.api('DELETE', at(name))
+  await page.getByText(/^Kept after a run for .*, then revoked by/).waitFor()
 }
 
 export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<void> {

@@ -16,6 +16,9 @@ const VIEWS = {
   quotas: ['#/quotas?name=api%2Frequests&key=price-crawler', 'storefront'],
   usage: ['#/quotas?name=llm%2Ftokens&view=key&key=acme', '500,000'],
   pools: ['#/pools?name=render&workers=render-b2&tenant=storefront', 'render-b2'],
+  jobs: ['#/jobs', 'Partition group'],
+  retries: ['#/jobs?name=jobs%2Fsend-invoices', 'ECONNRESET'],
+  terms: ['#/jobs?name=billing%2Fleader', 'Last terms'],
   partitions: ['#/leases?name=orders%2Foutbox', 'relay-4'],
 } as const
 

@@ -1,0 +1,63 @@
+/** The last runs of a job, or terms of a leader: a chart of their durations, and a table. */
+import type { JSX } from 'preact'
+import { serverNow } from '../../api/server-clock.js'
+import { formatDuration } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Badge } from '../../ui/notice.js'
+import { Table } from '../../ui/table.js'
+import { Text } from '../../ui/text.js'
+import { Time } from '../../ui/time.js'
+import { useNow } from '../../ui/use-now.js'
+import type { Job } from './model.js'
+import { ErrorName } from './parts.js'
+import { RunChart } from './run-chart.js'
+import { durationMsOf, type Run, resultOf } from './run-model.js'
+
+/** Renders nothing without runs: for a group, before format 8, and from an older member. */
+export function Runs({ job: { kind, slotCount, runs = [] } }: { job: Job }): JSX.Element | null {
+  useNow()
+  if (runs.length === 0) return null
+  const nowMs = serverNow()
+  const noun = kind === 'leader' ? 'term' : 'run'
+  const title = `Last ${noun}s`
+  const duration = (run: Run): JSX.Element => (
+    <span class="job-time">
+      {formatDuration(durationMsOf(run, nowMs))}
+      {run.end === null && <span class="muted"> so far</span>}
+    </span>
+  )
+  return (
+    <Card title={title}>
+      {runs.length > 1 && <RunChart runs={runs} noun={noun} nowMs={nowMs} />}
+      <div class="job-runs">
+        <Table
+          label={title}
+          rows={runs}
+          rowKey={({ token }) => token}
+          columns={[
+            { title: 'Start', cell: ({ start }) => <Time at={start} /> },
+            { title: 'Duration', kind: 'number', cell: duration },
+            { title: 'Holder', cell: ({ holder }) => <Text>{holder}</Text> },
+            slotCount > 1 && { title: 'Slot', kind: 'number', cell: ({ slot }) => slot },
+            runs.some(({ attempt }) => attempt !== null) && {
+              title: 'Attempt',
+              kind: 'number',
+              cell: ({ attempt }) => attempt,
+            },
+            { title: 'Result', cell: resultCell },
+          ]}
+        />
+      </div>
+    </Card>
+  )
+}
+
+function resultCell(run: Run): JSX.Element {
+  const { label, tone } = resultOf(run)
+  return (
+    <div class="job-message">
+      <Badge tone={tone}>{label}</Badge> {run.error !== null && <ErrorName error={run.error} />}
+      {run.result === 'stopped' && <span class="muted">without an outcome</span>}
+    </div>
+  )
+}
