@@ -1,13 +1,23 @@
 /** The state's size estimate covers its real heap use, both after applying and after loading, and is not far above. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { decodeCommands, encodeCommands, LIMITS, pack, SUBSCRIPTION_FORMAT, unpack } from '@leasehold/protocol'
+import {
+  type Acquire,
+  decodeCommands,
+  encodeCommands,
+  LIMITS,
+  pack,
+  type Report,
+  SUBSCRIPTION_FORMAT,
+  unpack,
+} from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
 import { tokenOf } from '../../support/replies.js'
 import { GROWTH, type Growth, quotaSet, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
 import { AllowanceFixture, adjust, MONTH_MS, setAnchor, subscribe, take } from './allowances/fixture.js'
 import { acquire, Driver, release } from './driver.js'
+import { raiseFormat } from './outcomes/fixture.js'
 
 setFlagsFromString('--expose-gc')
 const gc = runInNewContext('gc') as () => void
@@ -110,21 +120,40 @@ function withSubscriptions(): Machine {
 
 const OUTCOME_RECORDS = 4_000
 
+const long = (text: string, bytes: number = LIMITS.nameBytesMax) => text.padEnd(bytes, 'x')
+
+interface Jobs {
+  readonly nameOf: (text: string) => string
+  readonly options: Partial<Acquire>
+  readonly report: Report
+}
+
 /** Windows whose attempts have all failed, each under another holder, with the longest names and errors. */
-function withLargestOutcomes(): Machine {
+const LARGEST_JOBS: Jobs = {
+  nameOf: long,
+  options: { attempts: LIMITS.recentRunsMax, retryDelayMs: 1 },
+  // One character beyond Latin-1 doubles the size of a string.
+  report: {
+    runs: 1,
+    failures: 1,
+    error: long('€', LIMITS.errorBytesMax - 2),
+    message: long('€', LIMITS.errorMessageBytesMax - 2),
+  },
+}
+const TYPICAL_JOBS: Jobs = { nameOf: (text) => long(text, 30), options: {}, report: { runs: 1 } }
+
+/** Records that each have the most runs. */
+function withOutcomes({ nameOf, options, report }: Jobs): Machine {
   const driver = new Driver({ tombstonesMax: 512, tombstonesPerRow: 256 })
   const { machine } = driver
-  const long = (text: string, bytes: number = LIMITS.nameBytesMax) => text.padEnd(bytes, 'x')
-  // One character beyond Latin-1 doubles the size of a string.
-  const error = long('€', LIMITS.errorBytesMax - 2)
-  const failure = { runs: 1, failures: 1, error, message: long('€', LIMITS.errorMessageBytesMax - 2) }
-  const options = { record: 'job', attempts: 5, principal: 'p' } as const
+  driver.at(10_000, ...raiseFormat())
+  const job = { record: 'job', principal: 'p', ...options } as const
   for (let first = 0, nowMs = 10_000; first < OUTCOME_RECORDS; first += 1_000) {
-    const names = Array.from({ length: 1_000 }, (_, at) => long(`${first + at}`))
-    for (let attempt = 0; attempt < options.attempts; attempt++, nowMs += 10_000) {
-      const acquires = names.map((name, at) => acquire(name, long(`${first + at}/${attempt}`), options))
+    const names = Array.from({ length: 1_000 }, (_, at) => nameOf(`${first + at}`))
+    for (let run = 0; run < LIMITS.recentRunsMax; run++, nowMs += 1_000) {
+      const acquires = names.map((name, at) => acquire(name, nameOf(`${first + at}/${run}`), job))
       const { replies } = driver.at(nowMs, ...decodeCommands(encodeCommands(acquires)))
-      const releases = names.map((name, at) => ({ ...release(name, tokenOf(replies[at]!)), ...failure }))
+      const releases = names.map((name, at) => ({ ...release(name, tokenOf(replies[at]!)), ...report }))
       driver.at(nowMs, ...decodeCommands(encodeCommands(releases)))
       for (const table of machine.tables) table.takeChanges()
     }
@@ -132,16 +161,25 @@ function withLargestOutcomes(): Machine {
   return machine
 }
 
-t.test('a full table of outcome records, which has no estimate, fits 80 MiB', async (t) => {
-  machines.length = 0
-  for (const make of [withLargestOutcomes, () => loaded(machines[0]!)]) {
-    const before = heapBytes()
-    machines.push(make())
-    const usedMiB = ((heapBytes() - before) / 2 ** 20) * (LIMITS.outcomeRecordsMax / OUTCOME_RECORDS)
-    t.equal(machines.at(-1)!.outcomeRecordCount, OUTCOME_RECORDS)
-    t.ok(usedMiB < 80, `${usedMiB.toFixed(1)} MiB`)
-  }
-})
+for (const [what, jobs, limitMiB] of [
+  ['the largest', LARGEST_JOBS, 220],
+  ['typical', TYPICAL_JOBS, 60],
+] as const) {
+  t.test(`a full table of ${what} outcome records, which has no estimate, fits ${limitMiB} MiB`, async (t) => {
+    machines.length = 0
+    for (const make of [() => withOutcomes(jobs), () => loaded(machines[0]!)]) {
+      const before = heapBytes()
+      machines.push(make())
+      const usedMiB = ((heapBytes() - before) / 2 ** 20) * (LIMITS.outcomeRecordsMax / OUTCOME_RECORDS)
+      const machine = machines.at(-1)!
+      t.same(
+        [machine.outcomeRecordCount, machine.runs(jobs.nameOf('0')).length],
+        [OUTCOME_RECORDS, LIMITS.recentRunsMax],
+      )
+      t.ok(usedMiB < limitMiB, `${usedMiB.toFixed(1)} MiB`)
+    }
+  })
+}
 
 // The large amounts come last, because V8 boxes the numbers of all later counters too.
 for (const [what, fill] of [

@@ -2,6 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const PROPERTY = ['test/server/machine/outcomes/property.test.ts']
+const RECENT_RUNS = ['test/server/machine/outcomes/recent-runs.test.ts']
 
 export const outcomeMutants: readonly Mutant[] = [
   {
@@ -45,5 +46,27 @@ export const outcomeMutants: readonly Mutant[] = [
     find: '(window !== null && keptToken > 0)',
     replace: '(window !== null && keptToken < 0)',
     tests: PROPERTY,
+  },
+  {
+    name: 'outcomes: runs are stored before their format',
+    violates: 'until the format rises, both versions write identical rows',
+    find: "format < RUNS_FORMAT || (kind !== 'job' && kind !== 'leader')",
+    replace: "kind !== 'job' && kind !== 'leader'",
+    tests: RECENT_RUNS,
+  },
+  {
+    name: 'outcomes: deleting a record removes its window',
+    violates: 'deleting a record never changes who may run',
+    find: 'if (record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
+    replace:
+      'if (!record.running || record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
+    tests: RECENT_RUNS,
+  },
+  {
+    name: "outcomes: a window's first attempt clears the failure of the one before",
+    violates: 'only a success clears the failure of a job',
+    find: "if (window?.state === 'running') return window.attempts - 1",
+    replace: "if (window?.state === 'running') return record.failures",
+    tests: RECENT_RUNS,
   },
 ]
