@@ -1,4 +1,4 @@
-# Prometheus alerting rules for Leasehold. See docs/operations/monitoring.md for setup.
+# Alerting rules for Leasehold, for Prometheus 2.42 or later. See docs/operations/monitoring.md for setup.
 # Each cluster needs its own scrape job. Unless that is named `leasehold`, LeaseholdMemberDown covers only members
 # that were scraped within the last day.
 # If your certificates are valid for less than a week, lower the thresholds of the four certificate rules.
@@ -336,11 +336,14 @@ groups:
       # Jobs, leaders and partition groups. name="(other)" stands for all that the metrics do not name.
       # Members that are not ready are ignored, because their records may be old. The error and the holder are looked
       # up for the summary: as labels, they would restart the alert whenever they change.
+      # Work without an end is failing for 5 minutes after it has restarted, so `for` must be well above that. A deploy
+      # clears the status until the work fails again, which `keep_firing_for` bridges.
       - alert: LeaseholdJobFailing
         expr: >-
           max by (job, name) (leasehold_job_problem{kind="job",problem="failing"}
           and on (job, instance) leasehold_ready == 1) > 0
-        for: 5m
+        for: 10m
+        keep_firing_for: 3m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: job {{ $labels.name }} is failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
@@ -350,6 +353,7 @@ groups:
           max by (job, name) (leasehold_job_problem{kind!="job",problem="failing"}
           and on (job, instance) leasehold_ready == 1) > 0
         for: 10m
+        keep_firing_for: 3m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader or partitions of {{ $labels.name }} keep failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"

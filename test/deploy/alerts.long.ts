@@ -261,6 +261,26 @@ function changingCauseGroup() {
   }
 }
 
+/** Work that restarts once is failing for 6 minutes. In the other cluster, a deploy interrupts a lasting fault for 2. */
+function restartGroup([alert, labels]: (typeof JOB_PROBLEMS)[number]) {
+  const firing = `group by (job) (ALERTS{alertname="Leasehold${alert}",alertstate="firing"})`
+  const at = (time: string, jobs: readonly string[]) => ({
+    expr: firing,
+    eval_time: time,
+    exp_samples: jobs.map((job) => ({ labels: `{job="${job}"}`, value: 1 })),
+  })
+  const failing = { restarted: '1x12 stale', deployed: '1x29 stale _x3 1x15 stale' }
+  return {
+    name: `${alert} ignores one restart, and outlasts a deploy`,
+    interval: '30s',
+    input_series: Object.entries(failing).flatMap(([job, values]) => [
+      inputSeries('leasehold_ready', job, 1),
+      inputSeries(problem(labels), job, values),
+    ]),
+    promql_expr_test: [at('6m', []), at('16m', ['deployed']), at('20m', ['deployed']), at('30m', [])],
+  }
+}
+
 function brokenLinkGroup() {
   const exp_labels = { job: 'c', link: 'n2,n3', severity: 'ticket' }
   const exp_annotations = {
@@ -305,7 +325,7 @@ t.test('promtool accepts the rules and their tests', { skip }, async (t) => {
   // The scraper may read no names.
   for (const [alert, labels] of JOB_PROBLEMS)
     tests.push(testGroup(alert, [READY, [`leasehold_job_problem{name="(other)",${labels}}`, 2, 0]]))
-  tests.push(changingCauseGroup(), brokenLinkGroup())
+  tests.push(changingCauseGroup(), ...JOB_PROBLEMS.slice(0, 2).map(restartGroup), brokenLinkGroup())
   const file = join(scratch(t), 'tests.yaml')
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }))
   const tested = await runProgram(['promtool', 'test', 'rules', file])

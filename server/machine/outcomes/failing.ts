@@ -4,7 +4,7 @@
  * | work      | is failing if                                                                                          |
  * |-----------|--------------------------------------------------------------------------------------------------------|
  * | job       | a run has failed since the last success, other than an attempt that is being retried                   |
- * | daemon    | its last run failed, unless it is running 5 minutes later                                              |
+ * | daemon    | its last run failed, and the current one has not yet lasted 5 minutes                                  |
  * | leader    | its last two terms ended in an error or an expiry, and the current one has not yet lasted 5 minutes    |
  * | partition | two rounds in a row have failed, unless it is running without a backoff 5 minutes later                |
  *
@@ -60,8 +60,12 @@ const failedTerms = (record: OutcomeRecord): number =>
     .slice(-2)
     .filter(({ result }) => result === 'failed').length
 
-/** What has succeeded before and starts long after its failure may be a cron job, whose mere start proves nothing. */
+/**
+ * A daemon that is not declared keeps its failure through later deploys, so its time counts from that. But what has succeeded
+ * before and starts long after its failure may be a cron job, whose mere start proves nothing.
+ */
 function restartedAtMs(facts: Facts): number {
   const { record, hasSucceeded, recoveryMs } = facts
-  return hasSucceeded && record.startedAtMs - failedAtMs(facts) >= recoveryMs ? record.startedAtMs : failedAtMs(facts)
+  const mayBeCronJob = hasSucceeded && record.startedAtMs - failedAtMs(facts) >= recoveryMs
+  return record.isDaemon || mayBeCronJob ? record.startedAtMs : failedAtMs(facts)
 }
