@@ -31,8 +31,8 @@ export class CommandClient extends LeaseClient {
   readonly #leaseReader: LeaseReader
 
   /** Throws like `createClient`. */
-  constructor(options: ClientOptions) {
-    const core = assemble(prepare(options, systemEnvironment))
+  constructor(options: ClientOptions, environment = systemEnvironment) {
+    const core = assemble(prepare(options, environment))
     super(core)
     this.#core = core
     this.#leaseReader = new LeaseReader(core)
