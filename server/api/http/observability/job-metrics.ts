@@ -74,7 +74,11 @@ export function registerJobMetrics(registry: Registry): (metrics: JobMetrics) =>
       ['name'],
       'When the last success was reported, in Unix time; 0 if none was',
     ),
-    failures: gauge('job_consecutive_failures', ['name'], 'Runs or rounds that failed in a row; the most of any slot'),
+    failures: gauge(
+      'job_consecutive_failures',
+      ['name'],
+      'Runs or rounds that failed in a row, also retried ones; the most of any slot',
+    ),
     due: gauge('job_due_seconds', ['name'], 'When an expected job is overdue without another success, in Unix time'),
     failure: gauge(
       'job_last_failure_seconds',
