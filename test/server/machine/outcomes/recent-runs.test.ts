@@ -138,28 +138,25 @@ t.test('a leader is failing if its last two terms failed, whatever succeeded in 
   t.equal(f.job('l').failing, false, 'a clean handover lies between its errors')
 })
 
-t.test(
-  'a daemon recovers by running for five minutes, however late it restarts, and also if it once succeeded',
-  async (t) => {
-    for (const [gapMs, hasSucceeded] of [
-      [1_000, true],
-      [HOUR_MS, true],
-      [RECOVERY_MS, false],
-    ] as const) {
-      const f = new OutcomeFixture()
-      if (hasSucceeded) f.run('d', DAEMON, SUCCESS)
-      f.run('d', DAEMON, FAILURE)
-      f.pass(gapMs)
-      const token = f.start('d', DAEMON)
-      f.pass(RECOVERY_MS - 1)
-      t.equal(f.job('d').status, 'failing')
-      f.pass(1)
-      t.equal(f.job('d').status, 'ok')
-      f.release('d', token)
-      t.equal(f.job('d').status, 'ok', 'also once it is stopped')
-    }
-  },
-)
+t.test('a daemon recovers five minutes after its start, also if it once succeeded', async (t) => {
+  for (const [gapMs, hasSucceeded] of [
+    [1_000, true],
+    [HOUR_MS, true],
+    [RECOVERY_MS, false],
+  ] as const) {
+    const f = new OutcomeFixture()
+    if (hasSucceeded) f.run('d', DAEMON, SUCCESS)
+    f.run('d', DAEMON, FAILURE)
+    f.pass(gapMs)
+    const token = f.start('d', DAEMON)
+    f.pass(RECOVERY_MS - 1)
+    t.equal(f.job('d').status, 'failing')
+    f.pass(1)
+    t.equal(f.job('d').status, 'ok')
+    f.release('d', token)
+    t.equal(f.job('d').status, 'ok', 'also once it is stopped')
+  }
+})
 
 t.test("a partition's round that throws after five minutes starts a new count", async (t) => {
   const failuresAfter = (ranMs: number, error: string, format?: number) => {
