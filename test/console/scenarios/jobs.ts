@@ -88,7 +88,7 @@ export async function jobList(t: Test, fixture: ConsoleFixture): Promise<void> {
 
   await page.goto(`${fixture.url}/console/${detail(long)}`)
   await card(page, 'Last error').waitFor()
-  t.equal(await page.locator('.job-message').textContent(), ESCAPED + 'W'.repeat(250 - HOSTILE.length))
+  t.equal(await page.locator('dd.job-message').textContent(), ESCAPED + 'W'.repeat(250 - HOSTILE.length))
   t.equal(await page.getByRole('button', { name: 'Delete records' }).count(), 0, 'a read-only role cannot delete')
   await fixture.audit(t, page)
   await page.goto(`${fixture.url}/console/${detail(HOSTILE)}`)
