@@ -175,6 +175,8 @@ class AcquireCall extends Call {
     this.#waitForever = waitForever
     this.#resolve = resolve
     this.#reject = reject
+    // It fails at once, as it does at a member that does not know the option.
+    if (args.retryDelayMs !== undefined) this.endsOn = (code) => code === 'UPGRADE_PENDING'
   }
 
   override enqueued(): void {
@@ -313,7 +315,11 @@ function sendAcquire(
       // The rejection has the member's own code, which may be about a field that the request can do without.
       const isUnknown = (error.code === 'UPGRADE_PENDING' ? call.rejection : error)?.code === 'INVALID_ARGUMENT'
       // A cluster before format 7 rejects `record`. There the work runs without one, unless it has attempts.
-      if (isUnknown && args.attempts !== undefined) reject(attemptsUnsupported(args, error))
+      if (
+        (isUnknown && args.attempts !== undefined) ||
+        (error.code === 'UPGRADE_PENDING' && args.retryDelayMs !== undefined)
+      )
+        reject(attemptsUnsupported(args, error, isUnknown))
       // One before format 8 rejects `daemon`.
       else if (isUnknown && args.daemon) resolve(sendAcquire(deps, { ...args, daemon: false }, waitEndMs, waitForever))
       else if (isUnknown && args.record !== undefined)
@@ -330,9 +336,15 @@ function sendAcquire(
 
 const withoutRecord = ({ record: _record, expectEveryMs: _expectEveryMs, ...args }: AcquireArgs): AcquireArgs => args
 
-function attemptsUnsupported({ name, retryDelayMs }: AcquireArgs, cause: LeaseholdError): LeaseholdError {
+/** A member that knows the option reports which members hold the format back. */
+function attemptsUnsupported(
+  { name, retryDelayMs }: AcquireArgs,
+  cause: LeaseholdError,
+  isUnknown: boolean,
+): LeaseholdError {
   const [feature, release] = retryDelayMs === undefined ? ['attempts', '0.6.0'] : ['a retry delay', '0.7.0']
-  const detail = `cannot run ${name} with ${feature}: upgrade every member to ${release} or later`
+  const advice = isUnknown ? `upgrade every member to ${release} or later` : cause.message
+  const detail = `cannot run ${name} with ${feature}: ${advice}`
   return new LeaseholdError('UPGRADE_PENDING', detail, { executed: cause.executed, cause })
 }
 

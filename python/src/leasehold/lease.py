@@ -518,6 +518,10 @@ async def _acquire_once(
     if reply.rejects("retryDelayMs"):
         detail = f"cannot run {name} with a retry delay: upgrade every member to 0.7.0 or later"
         raise LeaseholdError("UPGRADE_PENDING", detail) from reply.error()
+    # A problem that names a header is about the sequence, and the caller tries again without one.
+    if reply.code == "UPGRADE_PENDING" and recording and recording.retry_delay and "header" not in reply.body:
+        detail = f"cannot run {name} with a retry delay: {reply.body.get('detail')}"
+        raise LeaseholdError("UPGRADE_PENDING", detail, retryable=True) from reply.error()
     if needs_record and (reply.rejects("record") or reply.rejects("attempts")):
         detail = f"cannot run {name} with attempts: upgrade every member to 0.6.0 or later"
         raise LeaseholdError("UPGRADE_PENDING", detail) from reply.error()
