@@ -2,3 +2,4 @@
 import './raft-data.js'
 import './etcd-data.js'
 import './held-format.js'
+import './outcome-data.js'

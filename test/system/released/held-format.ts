@@ -12,7 +12,7 @@ import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
 import { METERED, take, useAllowances, useFormat5Changes } from './format5-workload.js'
 import { useFormat6Changes, waitWithKeptRecord } from './format6-workload.js'
-import { startBackoffs } from './format7-outcomes.js'
+import { attempts, jobPath, startBackoffs } from './format7-outcomes.js'
 import { useFormat7Changes } from './format7-workload.js'
 import { assertIntact, assertSameState, ReleasedData } from './released-data.js'
 import { RELEASES } from './releases.js'
@@ -185,6 +185,11 @@ t.test('a server of 0.6.0 that is upgraded with a hold continues its work withou
   const dataPath = released.unpack('killed', scratch(t))
   const server = await servingAt(t, released.dateMs(), { dataPath, holdFormat: 7 })
   await assertIntact(t, server.url, 7, released.seen.killed)
+  const daemon = { holder: 'h', record: 'job', daemon: true }
+  await t.rejects(request(server.url, 'PUT', '/v1/leases/daemon', daemon), /INVALID_ARGUMENT/)
+  const delayed = { holder: 'h', ...attempts(2), retryDelayMs: 1 }
+  await t.rejects(request(server.url, 'PUT', '/v1/leases/delayed', delayed), /UPGRADE_PENDING/)
+  await request(server.url, 'DELETE', jobPath('windows/succeeded'))
   await server.stop()
   // 0.6.0 writes these too for the same requests, but its archived data has none.
   const unarchived = ['command 42 with 7 fields', 'command 43 with 21 fields', 'row of clusterevents with 6 fields']
@@ -192,6 +197,15 @@ t.test('a server of 0.6.0 that is upgraded with a hold continues its work withou
   t.strictSame(
     shapes.filter((shape) => !unarchived.includes(shape)),
     [],
+  )
+
+  const lifted = await servingAt(t, released.dateMs(), { dataPath })
+  await untilFormat(lifted.url, 8)
+  await request(lifted.url, 'PUT', '/v1/leases/daemon', daemon)
+  await lifted.stop()
+  t.ok(
+    (await unreleasedShapes(t, released, [dataPath])).includes('row of outcomes with runs'),
+    'the comparison detects runs',
   )
 })
 

@@ -16,6 +16,8 @@ const BOUNDS = { depthMax: 4, itemsMax: 1_000_000 }
 const KEYS_CHECKSUM_BYTES = 4
 /** Tables whose rows are lists of any length. */
 const LISTS = new Set(['configuration', 'renewals', 'endings', 'takes', 'adjustments', 'grants'])
+/** The parts that format 8 added to an outcome record. */
+const RUNS_PARTS = new Set<unknown>(['delay', 'runs', 'daemon', 'deleted'])
 
 const fieldsOf = (bytes: Uint8Array): readonly unknown[] => unpack(bytes, 0, bytes.length, BOUNDS)
 
@@ -23,13 +25,28 @@ export async function shapesIn(directories: readonly string[]): Promise<Set<stri
   const shapes = new Set<string>()
   for (const directory of directories) {
     for (const name of readdirSync(directory)) shapes.add(shapeOfFile(directory, name))
-    const disk = new LevelDisk(directory)
-    const volume = await disk.openVolume({ create: false })
-    for await (const rows of volume.scan({ from: Uint8Array.of(1), to: Uint8Array.of(3) }))
-      for (const [key, value] of rows) for (const shape of shapesOfRow(key, value)) shapes.add(shape)
-    await disk.close()
+    for await (const [key, value] of rowsIn(directory)) for (const shape of shapesOfRow(key, value)) shapes.add(shape)
   }
   return shapes
+}
+
+/** The rows of the state machine's tables, as of the last checkpoint. */
+export async function* stateRowsIn(directory: string) {
+  for await (const [key, value] of rowsIn(directory))
+    if (key[1] === KIND.state) yield stateRow(key, readRow(key, value, 'A row'))
+}
+
+async function* rowsIn(directory: string) {
+  const disk = new LevelDisk(directory)
+  const volume = await disk.openVolume({ create: false })
+  for await (const rows of volume.scan({ from: Uint8Array.of(1), to: Uint8Array.of(3) })) yield* rows
+  await disk.close()
+}
+
+function stateRow(key: Uint8Array, payload: Uint8Array) {
+  const end = key.indexOf(0, 2)
+  const textOf = (bytes: Uint8Array) => Buffer.from(bytes).toString()
+  return { table: textOf(key.subarray(2, end)), key: textOf(key.subarray(end + 1)), fields: fieldsOf(payload) }
 }
 
 function shapeOfFile(directory: string, name: string): string {
@@ -44,8 +61,8 @@ function shapeOfFile(directory: string, name: string): string {
 function shapesOfRow(key: Uint8Array, value: Uint8Array): string[] {
   const payload = readRow(key, value, 'A row')
   if (key[1] === KIND.state) {
-    const table = Buffer.from(key.subarray(2, key.indexOf(0, 2))).toString()
-    return [shapeOfTableRow(table, fieldsOf(payload))]
+    const { table, fields } = stateRow(key, payload)
+    return [shapeOfTableRow(table, fields)]
   }
   if (key[1] === KIND.identity) return [`identity of version ${decodeIdentity(payload).format}`]
   const record = `record ${String.fromCharCode(key[1]!)} of version ${payload[0]}, readable from ${payload[1]}`
@@ -55,9 +72,13 @@ function shapesOfRow(key: Uint8Array, value: Uint8Array): string[] {
   return [record, ...shapesOfCommands(readEntry(payload).commands)]
 }
 
-/** The details of usage could pass for more counters, and the mark of an estimate is the sign of its date. */
+/**
+ * The details of usage could pass for more counters, and the runs of a record for its hanging calls. The mark of an estimate
+ * is the sign of its date.
+ */
 function shapeOfTableRow(table: string, fields: readonly unknown[]): string {
   if (table === 'usage' && fields.some((field) => typeof field !== 'number')) return 'row of usage with details'
+  if (table === 'outcomes' && fields.some((field) => RUNS_PARTS.has(field))) return 'row of outcomes with runs'
   if (table === 'takes' && fields.some((field, at) => at % 4 === 0 && Number(field) < 0))
     return 'row of takes with an estimate'
   return LISTS.has(table) ? `row of ${table}` : `row of ${table} with ${fields.length} fields`
