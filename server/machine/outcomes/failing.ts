@@ -50,7 +50,8 @@ const runsSince = ({ isRunning, wallMs, recoveryMs }: Facts, sinceMs: number): b
 
 const failedAtMs = ({ record }: Facts): number => record.lastFailure!.atMs
 
-const endedRuns = ({ recentRuns }: OutcomeRecord) => (recentRuns ?? []).filter(({ result }) => result !== 'running')
+/** Only for a leader with runs or a declared daemon, which always has them. */
+const endedRuns = ({ recentRuns }: OutcomeRecord) => recentRuns!.filter(({ result }) => result !== 'running')
 
 const hasLastRunFailed = (record: OutcomeRecord): boolean =>
   record.failures > 0 && !(record.isDaemon && endedRuns(record).at(-1)?.result === 'stopped')
