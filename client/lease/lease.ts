@@ -151,6 +151,10 @@ export class Lease implements AsyncDisposable {
   get failedRounds(): number {
     return this.#grant.failedRounds
   }
+  /** A program may keep its own count under this name. That replaces the partition's. */
+  set failedRounds(value: number) {
+    Object.defineProperty(this, 'failedRounds', { value, writable: true, enumerable: true, configurable: true })
+  }
   /** The holder name under which the lease was granted. */
   get holder(): string {
     return this.#grant.info.holder

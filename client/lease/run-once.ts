@@ -64,8 +64,8 @@ export interface RunOnceOptions extends WaitOptions {
  * failed, and `running` if its `wait` ended before the job did.
  */
 export type RunOnceResult<T> =
-  | { readonly ran: true; readonly value: T; readonly failure?: undefined; readonly running?: undefined }
-  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure; readonly running?: true }
+  | { readonly ran: true; readonly value: T; readonly failure?: undefined; readonly running?: boolean }
+  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure; readonly running?: boolean }
 
 const OPTIONS: KnownOptions<RunOnceOptions> = {
   ...WAIT_OPTIONS,

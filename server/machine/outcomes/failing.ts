@@ -4,7 +4,7 @@
  * | work      | is failing if                                                                                          |
  * |-----------|--------------------------------------------------------------------------------------------------------|
  * | job       | a run has failed since the last success, other than an attempt that is being retried                   |
- * | daemon    | its last run failed, and the current one has not yet lasted 5 minutes                                  |
+ * | daemon    | a run has failed, and no later one has succeeded or lasted 5 minutes                                   |
  * | leader    | its last two terms ended in an error or an expiry, and the current one has not yet lasted 5 minutes    |
  * | partition | two rounds in a row have failed, unless it is running without a backoff 5 minutes later                |
  *
@@ -30,7 +30,7 @@ type Work = 'job' | 'daemon' | 'leader' | 'partition'
 
 const RULES: Readonly<Record<Work, (facts: Facts) => boolean>> = {
   job: ({ record, wallMs }) => record.failures > (record.recentRuns === null ? 0 : retriedAttempts(record, wallMs)),
-  daemon: (facts) => hasLastRunFailed(facts.record) && !runsSince(facts, restartedAtMs(facts)),
+  daemon: (facts) => facts.record.failures > 0 && !hadRecovered(facts) && !runsSince(facts, restartedAtMs(facts)),
   leader: (facts) => failedTerms(facts.record) === 2 && !runsSince(facts, facts.record.startedAtMs),
   partition: (facts) => facts.record.failures >= 2 && (facts.isBackingOff || !runsSince(facts, failedAtMs(facts))),
 }
@@ -53,8 +53,12 @@ const failedAtMs = ({ record }: Facts): number => record.lastFailure!.atMs
 /** Only for a leader with runs or a declared daemon, which always has them. */
 const endedRuns = ({ recentRuns }: OutcomeRecord) => recentRuns!.filter(({ result }) => result !== 'running')
 
-const hasLastRunFailed = (record: OutcomeRecord): boolean =>
-  record.failures > 0 && !(record.isDaemon && endedRuns(record).at(-1)?.result === 'stopped')
+/** Whether a run since the last failure has lasted, and was then stopped, as by a deploy. */
+const hadRecovered = ({ record, recoveryMs }: Facts): boolean =>
+  record.isDaemon &&
+  endedRuns(record).some(
+    (run) => run.token > record.lastFailure!.token && run.endedAtMs - run.startedAtMs >= recoveryMs,
+  )
 
 const failedTerms = (record: OutcomeRecord): number =>
   endedRuns(record)

@@ -112,3 +112,10 @@ claim('a release after the work that gets no reply warns once', async (t, cluste
   cluster.network.heal()
   await cluster.until(client.close())
 })
+
+claim('a program may keep its own failedRounds on a lease', async (t, cluster) => {
+  const lease = await cluster.until(cluster.client().acquire('lock'))
+  const before = lease.failedRounds
+  lease.failedRounds = 2
+  t.same([before, lease.failedRounds], [0, 2])
+})

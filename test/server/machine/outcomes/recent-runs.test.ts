@@ -158,6 +158,25 @@ t.test('a daemon recovers five minutes after its start, also if it once succeede
   }
 })
 
+t.test('a run that is stopped early does not clear the failure of a daemon', async (t) => {
+  const f = new OutcomeFixture()
+  const statusAfter = (ranMs: number, end: object) => {
+    const token = f.start('d', DAEMON)
+    f.pass(ranMs)
+    f.release('d', token, end)
+    return f.job('d').status
+  }
+  t.same(
+    [
+      statusAfter(RECOVERY_MS, FAILURE),
+      statusAfter(RECOVERY_MS - 1, {}),
+      statusAfter(RECOVERY_MS, {}),
+      statusAfter(1, {}),
+    ],
+    ['failing', 'failing', 'ok', 'ok'],
+  )
+})
+
 t.test("a partition's round that throws after five minutes starts a new count", async (t) => {
   const failuresAfter = (ranMs: number, error: string, format?: number) => {
     const f = new OutcomeFixture({}, format)
