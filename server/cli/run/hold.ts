@@ -112,7 +112,7 @@ async function runWithAttempts(options: RunOptions, context: RunContext): Promis
     return status.code === 0 ? exitedWith(EXIT_RUN.jobFailed) : status
   }
   const { value, running } = await context.client.runJob(name, jobOptions(options, context.interruption), attempt, warn)
-  if (running) warn(`skipped ${name}, which is still running after --wait-for-run`)
+  if (running) warn(`skipped ${name}, which is still running or being retried after --wait-for-run`)
   return value ?? exitedWith(0)
 }
 

@@ -4,34 +4,37 @@
  * | work      | is failing if                                                                                          |
  * |-----------|--------------------------------------------------------------------------------------------------------|
  * | job       | a run has failed since the last success, other than an attempt that is being retried                   |
- * | daemon    | a run has failed, and no later one has succeeded or lasted 5 minutes                                   |
+ * | daemon    | a run has failed, and no later one has succeeded or lasted 5 minutes; longer if it keeps failing late  |
  * | leader    | its last two terms ended in an error or an expiry, and the current one has not yet lasted 5 minutes    |
  * | partition | two rounds in a row have failed, unless it is running without a backoff 5 minutes later                |
  *
  * A record from before format 8 has no runs. There, no attempt counts as retried, and a leader is judged like a partition.
  */
 import type { OutcomeRecord } from './record.js'
-import { retriedAttempts } from './windows.js'
+import { type ReadTime, retriedAttempts } from './windows.js'
 
-export interface Facts {
+export interface Facts extends ReadTime {
   readonly record: OutcomeRecord
   /** Whether the record's latest grant is held. */
   readonly isRunning: boolean
   readonly isBackingOff: boolean
   /** Whether any slot of the name has succeeded. */
   readonly hasSucceeded: boolean
-  /** The reader's clock. */
-  readonly wallMs: number
   /** Work without an end reports no success, so it has recovered when it has run for this long. */
   readonly recoveryMs: number
 }
 
+const REPEATED_FAILURE_MS = 3_600_000
+
 type Work = 'job' | 'daemon' | 'leader' | 'partition'
 
 const RULES: Readonly<Record<Work, (facts: Facts) => boolean>> = {
-  job: ({ record, wallMs }) => record.failures > (record.recentRuns === null ? 0 : retriedAttempts(record, wallMs)),
-  daemon: (facts) => facts.record.failures > 0 && !hadRecovered(facts) && !runsSince(facts, restartedAtMs(facts)),
-  leader: (facts) => failedTerms(facts.record) === 2 && !runsSince(facts, facts.record.startedAtMs),
+  job: (facts) => facts.record.failures > (facts.record.recentRuns === null ? 0 : retriedAttempts(facts.record, facts)),
+  daemon: (facts) =>
+    facts.record.failures > 0 &&
+    !hadRecovered(facts) &&
+    !runsSince(facts, restartedAtMs(facts) + usualFailureMs(facts)),
+  leader: (facts) => failedOfLastTwo(facts.record) === 2 && !runsSince(facts, facts.record.startedAtMs),
   partition: (facts) => facts.record.failures >= 2 && (facts.isBackingOff || !runsSince(facts, failedAtMs(facts))),
 }
 
@@ -60,7 +63,18 @@ const hadRecovered = ({ record, recoveryMs }: Facts): boolean =>
     (run) => run.token > record.lastFailure!.token && run.endedAtMs - run.startedAtMs >= recoveryMs,
   )
 
-const failedTerms = (record: OutcomeRecord): number =>
+/** If its last two runs failed within an hour each, as a slow cron job's may, the next proves nothing until it outlasts them. */
+function usualFailureMs({ record }: Facts): number {
+  if (!record.isDaemon || failedOfLastTwo(record) < 2) return 0
+  const longestMs = Math.max(
+    ...endedRuns(record)
+      .slice(-2)
+      .map((run) => run.endedAtMs - run.startedAtMs),
+  )
+  return longestMs < REPEATED_FAILURE_MS ? longestMs : 0
+}
+
+const failedOfLastTwo = (record: OutcomeRecord): number =>
   endedRuns(record)
     .slice(-2)
     .filter(({ result }) => result === 'failed').length

@@ -6,7 +6,7 @@ import type { State } from '../state.js'
 import { isFailing } from './failing.js'
 import type { AttemptWindow, Failure, OutcomeRecord, Run } from './record.js'
 import { backoffOf, hangsOf } from './runs.js'
-import { isAbandoned } from './windows.js'
+import { isAbandoned, type ReadTime } from './windows.js'
 
 /** The most urgent first. */
 export const JOB_STATUSES = ['failing', 'overdue', 'unowned', 'ok'] as const
@@ -104,7 +104,7 @@ export function jobView(state: State, name: string, wallMs: number): JobView | n
     workersFailing: workers?.failing ?? false,
     expectEveryMs,
     dueAtMs,
-    window: windowView(last, wallMs),
+    window: windowView(last, readTime(state, wallMs)),
     slots,
   }
 }
@@ -147,10 +147,16 @@ function combine(slots: readonly Part[], workers: Part | null): Part {
   return { failing, failures, lastFailure }
 }
 
-function windowView(record: OutcomeRecord, wallMs: number): JobView['window'] {
+/** Cluster time advances only with entries, so the time since the last one is added. */
+const readTime = (state: State, wallMs: number): ReadTime => ({
+  wallMs,
+  clusterMs: state.time.nowMs + Math.max(0, wallMs - state.wallMs),
+})
+
+function windowView(record: OutcomeRecord, time: ReadTime): JobView['window'] {
   if (record.window === null) return null
   const { state, attempts, attemptsMax } = record.window
-  return { state: isAbandoned(record, wallMs) ? 'failed' : state, attempts, attemptsMax }
+  return { state: isAbandoned(record, time) ? 'failed' : state, attempts, attemptsMax }
 }
 
 function holdersOf(grants: ReadonlyMap<number, Lease>): string[] {
@@ -198,6 +204,7 @@ function slotView(
     isBackingOff: backoffMs > 0,
     hasSucceeded: nameSucceededAtMs > 0,
     wallMs,
+    clusterMs: readTime(state, wallMs).clusterMs,
     recoveryMs: state.limits.failingMs,
   }
   return {

@@ -90,16 +90,20 @@ function declare(record: OutcomeRecord, { expectEveryMs, daemon }: RecordStart):
   record.isDaemon = daemon === true
 }
 
-/** A deleted record reappears at the next start, which renewals repeat. It had kept its last failure for waiting callers. */
+/** A deleted record reappears at the next start, which renewals repeat, or at its run's end. It had kept its last failure for waiting callers. */
 function restore(record: OutcomeRecord): void {
   record.isDeleted = false
   if (record.failures === 0) record.lastFailure = null
 }
 
-/** A record with a window forgets its past and is hidden, but stays, because the window decides who may run. */
+/**
+ * A record with a window or a running job forgets its past and is hidden, but stays. The window decides who may run, and the
+ * run's outcome must not be lost.
+ */
 export function deleteRecord(state: State, record: OutcomeRecord): void {
   const { outcomes, wallMs } = state
-  if (record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)
+  const isNeeded = record.window !== null || (record.kind === 'job' && record.running)
+  if (!isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)
   else
     outcomes.update(record, () => {
       const recentRuns = (record.recentRuns ?? []).filter(({ result }) => result === 'running')
@@ -188,6 +192,7 @@ export function endRun(state: State, lease: Lease, cause: EventCause): RunEnd | 
   state.outcomes.update(record, () => {
     if (wasKept) record.keptToken = 0
     else {
+      if (record.isDeleted) restore(record)
       record.running = false
       record.endedAtMs = state.wallMs
       if (cause === 'ttl') expireRun(state, record)

@@ -39,21 +39,29 @@ export const newWindow = (state: State, id: number, { attempts, atLeastMs = 0 }:
 const backoffMsOf = ({ retryDelayMs, attempts }: AttemptWindow): number =>
   (retryDelayMs || RETRY_DELAY_MS) * Math.min(BACKOFF_FACTOR_MAX, 2 ** (attempts - 1))
 
+/** The time of a read, by the reader's clock and in cluster time. */
+export interface ReadTime {
+  readonly wallMs: number
+  readonly clusterMs: number
+}
+
 /**
- * Whether the window has attempts left, but no caller has come for the next in time. `wallMs` is the reader's clock. For a
+ * Whether the window has attempts left, but no caller has come for the next in time. An outage prolongs the backoff. For a
  * record without runs, only the end of its kept grant shows that, as on a member of 0.6.0.
  */
-export function isAbandoned({ window, keptToken, endedAtMs, recentRuns }: OutcomeRecord, wallMs: number): boolean {
+export function isAbandoned(record: OutcomeRecord, { wallMs, clusterMs }: ReadTime): boolean {
+  const { window, keptToken, endedAtMs, backoffEndMs, recentRuns } = record
   if (window?.state !== 'retrying') return false
   if (keptToken === 0) return true
-  return recentRuns !== null && wallMs > endedAtMs + backoffMsOf(window) + OTHERS_FIRST_MS + CALLERS_MS
+  const lateMs = Math.min(wallMs - endedAtMs - backoffMsOf(window), clusterMs - backoffEndMs)
+  return recentRuns !== null && lateMs > OTHERS_FIRST_MS + CALLERS_MS
 }
 
 /** How many attempts of the open window have failed, if it is still being retried. Otherwise 0. */
-export function retriedAttempts(record: OutcomeRecord, wallMs: number): number {
+export function retriedAttempts(record: OutcomeRecord, time: ReadTime): number {
   const { window } = record
   if (window?.state === 'running') return window.attempts - 1
-  return window?.state === 'retrying' && !isAbandoned(record, wallMs) ? window.attempts : 0
+  return window?.state === 'retrying' && !isAbandoned(record, time) ? window.attempts : 0
 }
 
 /** Call when the window's run or kept grant ends. */

@@ -57,9 +57,9 @@ export const outcomeMutants: readonly Mutant[] = [
   {
     name: 'outcomes: deleting a record removes its window',
     violates: 'deleting a record never changes who may run',
-    find: 'if (record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
+    find: 'if (!isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
     replace:
-      'if (!record.running || record.window === null || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
+      'if (!record.running || !isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
     tests: RECENT_RUNS,
   },
   {

@@ -2,7 +2,7 @@
 import { OK } from '@leasehold/protocol'
 import t from '#tap'
 import { acquire, codeOf, request } from '../driver.js'
-import { FAILURE, grantOf, HOUR_MS, jobDelete, OutcomeFixture, SUCCESS } from './fixture.js'
+import { FAILURE, grantOf, HOUR_MS, OutcomeFixture, SUCCESS } from './fixture.js'
 
 const JOB = { record: 'job' } as const
 const KEPT_MS = 60_000
@@ -60,12 +60,12 @@ t.test('a full table fails no call without attempts', async (t) => {
 })
 
 t.test('a job with attempts does not run without a record', async (t) => {
-  const { f } = pinned()
+  const { f, running } = pinned()
   const call = (name: string, key: number) =>
     f.execute(acquire(name, 'a', { ...JOB, attempts: 2, request: request(key) }))
   t.match(call('other', 1), { code: codeOf('LIMIT_REACHED'), fields: [/all 3 outcome records are in use/, 0] })
   t.equal(f.machine.lease('other'), null)
   t.equal(call('expected', 2).code, OK, 'one that has a record runs')
-  f.execute(jobDelete('running'))
+  f.release('running', running)
   t.equal(call('other', 1).code, OK, 'the rejection is not replayed')
 })

@@ -1,7 +1,10 @@
 /** The last runs of a record, and what follows from them. */
 import { OUTCOME_FORMAT } from '@leasehold/protocol'
+import type { OutcomeRecord } from '#server/machine/outcomes/record.js'
+import { isAbandoned } from '#server/machine/outcomes/windows.js'
 import t from '#tap'
 import { acquire, cancelWait, request } from '../driver.js'
+import { rowsOf } from './checker.js'
 import {
   FAILURE,
   grantOf,
@@ -206,8 +209,8 @@ t.test('deleting a record never changes who may run', async (t) => {
   t.same([f.names, stateOf()], [[], 'running'])
   f.renew('j', token, JOB)
   t.same(f.runs('j'), ['running'], 'a renewal restores it')
-  f.execute(jobDelete('j'))
   f.release('j', token, SUCCESS)
+  f.execute(jobDelete('j'))
   t.same([stateOf(), stateOf(window)], ['succeeded', 'succeeded'])
   f.pass(HOUR_MS)
   t.same([stateOf(window), f.machine.outcomeRecordCount], ['succeeded', 1])
@@ -215,14 +218,44 @@ t.test('deleting a record never changes who may run', async (t) => {
   t.equal(f.machine.outcomeRecordCount, 0)
 })
 
-t.test('a failure after a deletion shows with the next attempt', async (t) => {
+t.test('the outcome of a run whose record was deleted is recorded', async (t) => {
+  for (const start of [JOB, RETRIED]) {
+    const f = new OutcomeFixture()
+    const token = f.start('j', start)
+    f.execute(jobDelete('j'))
+    t.same(f.names, [])
+    f.release('j', token, FAILURE)
+    t.has(f.job('j'), { failures: 1, lastFailure: { error: 'TypeError' } })
+    t.same([f.runs('j'), f.outcomes], [['TypeError'], ['released: TypeError']])
+  }
+})
+
+t.test('an outage during a backoff does not make a window look abandoned', async (t) => {
   const f = new OutcomeFixture()
-  const token = f.start('j', RETRIED)
-  f.execute(jobDelete('j'))
-  f.release('j', token, FAILURE)
-  f.pass(1_000)
-  f.start('j', RETRIED, 'b')
-  t.has(f.job('j'), { status: 'ok', lastFailure: { error: 'TypeError' } })
+  f.run('j', { ...RETRIED, retryDelayMs: 60_000 }, FAILURE)
+  const record = rowsOf<OutcomeRecord>(f.machine, 'outcomes').get('j')!
+  const after = (ms: number) => isAbandoned(record, { wallMs: f.wallMs + HOUR_MS, clusterMs: f.nowMs + ms })
+  t.same([after(75_000), after(75_001)], [false, true])
+})
+
+t.test('a daemon whose last two runs failed within an hour must outlast them', async (t) => {
+  for (const [failsAfterMs, recoversInMs] of [
+    [720_000, 720_000 + RECOVERY_MS],
+    [HOUR_MS, RECOVERY_MS],
+  ] as const) {
+    const f = new OutcomeFixture()
+    const daemon = { ...DAEMON, ttlMs: 2 * HOUR_MS }
+    for (let run = 0; run < 2; run++) {
+      const token = f.start('d', daemon)
+      f.pass(failsAfterMs)
+      f.release('d', token, FAILURE)
+    }
+    f.start('d', daemon)
+    f.pass(recoversInMs - 1)
+    t.equal(f.job('d').status, 'failing')
+    f.pass(1)
+    t.equal(f.job('d').status, 'ok')
+  }
 })
 
 t.test('a record from before format 8 keeps its rules until its next run', async (t) => {

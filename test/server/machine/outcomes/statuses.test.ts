@@ -107,6 +107,7 @@ t.test("a listing is by name, and deleting a group deletes its workers' record",
   f.start('b/0/workers', { record: 'workers', slots: 9 })
   const listed = [...f.machine.jobs('b/', f.wallMs)].map(({ name }) => name)
   t.strictSame(listed, ['b/0', 'b/1', 'b/2'])
+  f.release('c', f.machine.lease('c')!.token)
   for (const name of ['b/0', 'c']) f.execute(jobDelete(name))
   t.strictSame([f.names, f.machine.outcomeRecordCount], [['a', 'b/1', 'b/2', 'c/workers'], 4])
   t.equal(f.machine.holders('b/0').length, 3)

@@ -60,7 +60,7 @@ export const records = [
       program.end(started)
       return { ...(await observe(test, program)), during, after: await rivalCalls() }
     },
-    expected: { record: 'none', during: { ran: false, running: true }, after: { ran: false, running: undefined } },
+    expected: { record: 'succeeded', during: { ran: false, running: true }, after: { ran: false, running: undefined } },
   }),
 
   ...scenarios([PARTITION], 'failedRounds outlasts tenures and workers, until a success', {
