@@ -120,6 +120,6 @@ t.test('--at-least keeps the lease after run has exited', async (t) => {
     const { remainingMs = 0 } = (await runs.lease(name)) ?? {}
     t.ok(remainingMs > 0 && remainingMs <= 1_800_000, `${remainingMs} ms are left`)
     t.equal((await runs.start(name, [], 'true').done).code, 75)
-    t.match(await runs.start(name, ['--skip-held'], 'echo', 'ran').done, { code: 0, out: '', err: '' })
+    t.match(await runs.start(name, ['--skip-held'], 'echo', 'ran').done, { code: 0, out: '', err: /run failed on/ })
   }
 })

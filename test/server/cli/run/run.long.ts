@@ -111,7 +111,7 @@ t.test('a command that ignores SIGTERM is killed with its descendants before the
   t.equal(outcome.code, 76)
   t.match(
     outcome.err,
-    /sent SIGTERM to the command\n(?:.*\n)*leasehold: x could not be renewed, \d+ ms left: killed the command\n$/,
+    /sent SIGTERM to the command\n(?:.*\n)*leasehold: x could not be renewed, \d+ ms left: killed the command\nleasehold: could not release x, .*\n$/,
   )
   const [, ...pids] = /ready (\d+) (\d+)/.exec(outcome.out) ?? []
   t.equal(pids.length, 2)

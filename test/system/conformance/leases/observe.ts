@@ -8,6 +8,8 @@ import type { Program } from './drivers/driver.js'
 const LOG_KINDS: readonly (readonly [RegExp, string | null])[] = [
   [/ not acquired: |was lost before the command exited|^no attempt of \S+ succeeded|which is still running/, null],
   [/^waiting for an earlier run of \S+ set (wait|--wait-for-run),/, 'callers pile up'],
+  // The watchdog prints this unless the driver's command has already ended with its standard input.
+  [/was killed: terminating its command/, null],
   [/^attempt \d+ of \d+ of \S+ failed/, 'attempt failed'],
   [/^skipped \S+ whose run failed/, 'skipped a failure'],
   [/could not release/, 'not released'],
