@@ -4,7 +4,7 @@
  * | work      | is failing if                                                                                          |
  * |-----------|--------------------------------------------------------------------------------------------------------|
  * | job       | a run has failed since the last success, other than an attempt that is being retried                   |
- * | daemon    | a run has failed, and no later one has succeeded or lasted 5 minutes; longer if it keeps failing late  |
+ * | daemon    | a run has failed, and no later one has succeeded or lasted 5 minutes (plus `usualFailureMs`)           |
  * | leader    | its last two terms ended in an error or an expiry, and the current one has not yet lasted 5 minutes    |
  * | partition | two rounds in a row have failed, unless it is running without a backoff 5 minutes later                |
  *
