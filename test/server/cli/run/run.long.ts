@@ -91,6 +91,8 @@ async function runWithoutRenewals(t: Test, script: string) {
   own.child.kill('SIGSTOP')
   const outcome = await running.done
   own.child.kill('SIGCONT')
+  // The process that reports the outcome ends with the server's reply.
+  await waitFor('the run has an outcome', async () => (await new Runs(() => own).job('x'))?.lastError)
   return { outcome }
 }
 
