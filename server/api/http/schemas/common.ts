@@ -557,7 +557,10 @@ const Header = (description: string) => Type.Optional(Type.String({ description 
 /** Headers that any operation accepts. */
 export const Headers = Type.Object({
   'leasehold-client': Header("The principal while authentication is disabled; default: the client's IP address"),
-  'leasehold-cluster-id': Header('Lease and pool routes fail with WRONG_CLUSTER unless this is the clusterId'),
+  'leasehold-cluster-id': Header(
+    'The expected clusterId; in another cluster, lease, job, pool, quota and history routes fail with WRONG_CLUSTER. ' +
+      'Takes and their cancels, settles, resets, grants of tokens and subscriptions ignore it',
+  ),
   'leasehold-remaining-ms': Header('Reject the request unless it starts within this time; default and cap: 10000'),
   'leasehold-attempt': Header('Attempt number, starting at 1; under overload, retries are served first'),
   'leasehold-criticality': Header('critical, default or sheddable; under overload, sheddable is rejected first'),
