@@ -71,7 +71,7 @@ function runLines(results: Results, scenario: string): string[] {
   ]
 }
 
-const setup: Region = (_, results) => runLines(results, 'peers').join('\n')
+const setup: Region = (_, results) => [...warning(results), ...runLines(results, 'peers')].join('\n')
 
 const scaling: Region = (_, results) =>
   [...warning(results), scalingTable(results), ...runLines(results, 'scale')].join('\n')
@@ -151,11 +151,10 @@ const gateway: Region = (cell, results) => {
   ].join('\n')
 }
 
-/** The README's table, and the headline of the page. */
+/** The README's table, which repeats figures of the page. */
 const summary: Region = (_, results) => [...warning(results), summaryTable(results)].join('\n')
 
 const REGIONS: Readonly<Record<string, Region>> = {
-  headline: summary,
   setup,
   throughput,
   'lock-ratios': (_, results) => lockRatiosTable(results),

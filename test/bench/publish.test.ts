@@ -175,7 +175,7 @@ t.test(
     const page = renderPage(readPage('docs/concepts/performance.md'), arbitraryResults())
     const text = generated(page + renderReadme(readPage('README.md'), arbitraryResults()))
     const ratios = [...text.matchAll(/\| (\S+) \/ (\S+) \| (\S+)x \((\S+) to (\S+)\)/g)]
-    t.equal(ratios.length, 60)
+    t.equal(ratios.length, 53)
     t.equal(text.match(/\dx\b/g)!.length, ratios.length, 'no ratio lacks its figures')
     for (const [cell, ...texts] of ratios) {
       const [dividend, divisor, ratio, lowest, highest] = texts.map(numberOf) as [

@@ -7,8 +7,8 @@ const UPGRADE_PAGE = 'docs/operations/upgrades.md'
 const READMES = ['client/README.md', 'python/README.md']
 
 const changelog = readFileSync(new URL('../../../../CHANGELOG.md', import.meta.url), 'utf8')
-/** The changelog has a section for each recent release, and rows of a table for the others. */
-const [current, ...older] = new Set(changelog.match(/(?<=^(?:##|\|) )\d+\.\d+\.\d+/gm))
+/** The changelog has a section for this release, upgrade steps from the last one, and rows of a table for the others. */
+const [current, ...older] = new Set(changelog.match(/(?<=^(?:##|### .* from|\|) )\d+\.\d+\.\d+/gm))
 
 /** The lookarounds exclude parts of longer numbers, such as IP addresses. */
 const OLD_RELEASE = `(?<![\\d.])(?:${older.join('|').replaceAll('.', '\\.')})(?!\\.?\\d)`
