@@ -1,19 +1,23 @@
 /** The commands of the Kubernetes page keep what a reader already has. kubectl and Helm are stubs; the soak has real ones. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import t from '#tap'
 import { scratch } from '../support/process.js'
 import { snippet } from './envoy.js'
 import { programsMissing, runProgram } from './programs.js'
+import { objectOf, render } from './render.js'
 
+const PAGE = 'docs/operations/kubernetes.md'
 const skip = programsMissing('openssl')
+const helmMissing = programsMissing('helm')
 
 /** Both print their arguments to stderr, and a result to stdout, as if the release were installed. */
 const STUBS = 'kubectl() { echo "kubectl $*" >&2; echo found; }; helm() { echo "helm $*" >&2; echo found; }'
 
 /** Runs the block that contains `part`. As in an interactive shell, a failed command does not end it. */
 const paste = (folder: string, part: string) =>
-  runProgram(['bash', '-c', `cd "$0" || exit\n${STUBS}\n${snippet(part, 0, 'docs/operations/kubernetes.md')}`, folder])
+  runProgram(['bash', '-c', `cd "$0" || exit\n${STUBS}\n${snippet(part, 0, PAGE)}`, folder])
 
 const filesIn = (folder: string) =>
   readdirSync(folder, { recursive: true, withFileTypes: true })
@@ -44,4 +48,18 @@ t.test('a restore keeps saved values, and the volumes of an installed release', 
   const { stderr } = await paste(folder, 'pvc/data-')
   t.match(stderr, /still installed/)
   t.notMatch(stderr, /delete/)
+})
+
+t.test('the install on PostgreSQL mounts only Secrets that the page creates', { skip: helmMissing }, async (t) => {
+  const block = (part: string): string => snippet(part, 0, PAGE)
+  const values = { ...parse(block('adminKeySecret')), ...parse(block('mode: postgres')) }
+  const flags = ['--set', /--set (persistence\S+)/.exec(block('-f values.yaml -f postgres.yaml'))![1]!]
+  const { spec } = objectOf(await render(values, { flags }), 'StatefulSet')
+  t.same([spec.replicas, spec.volumeClaimTemplates], [2, undefined], 'two members without volumes')
+  const namesIn = (text: string, pattern: RegExp): string[] =>
+    [...text.matchAll(pattern)].map(([, name]) => name!).sort()
+  t.same(
+    namesIn(JSON.stringify(spec.template.spec.volumes), /"secretName":"([^"]+)"/g),
+    namesIn(block('openssl req') + block('postgres.secret'), /create secret generic (\S+)/g),
+  )
 })

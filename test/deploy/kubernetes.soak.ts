@@ -26,7 +26,7 @@ const sectionOf = (heading: string): string => new RegExp(`^## ${heading}$.*?(?=
 /** The sections that do not continue from the page's install. `moved` has the resulting replicas and flags. */
 const MOVES = {
   postgres: {
-    section: sectionOf('Move to PostgreSQL'),
+    section: sectionOf('Install on PostgreSQL') + sectionOf('Move to PostgreSQL'),
     address: 'postgres.url=postgres://a/b',
     place: 'postgres.schema',
     moved: [2, /--postgres-schema=leasehold --postgres-password-file=/],
@@ -502,7 +502,8 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     t.test(`one server moves to ${mode}`, { timeout }, (t) => checkMove(t, mode)),
   )
   await t.test("the manual's commands install one server", { timeout }, async (t) => {
-    await follow(MANUAL.replace(MOVES.postgres.section, '').replace(MOVES.etcd.section, ''))
+    const others = ['Install on PostgreSQL', 'Move to PostgreSQL', 'Move to etcd'].map(sectionOf)
+    await follow(others.reduce((page, section) => page.replace(section, ''), MANUAL))
     t.equal((await list('leasehold', 'pods', 'member')).length, 1, 'the server is admitted')
     const raft = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=raft']
     await t.rejects(plane.helm(raft), /installed with mode single: back it up/, 'an upgrade cannot change the mode')

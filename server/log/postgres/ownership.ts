@@ -10,7 +10,7 @@ export const FUNCTION_PREFIX = 'leasehold_transact_'
 /** A change of owner locks the table, and every member's calls queue behind it while it waits for a dump or a vacuum. */
 const HAND_OVER_LOCK_TIMEOUT_MS = 100
 
-/** The table and the function of each release: their `owner`, and the statement that gives them to `role`. */
+/** The table and all releases' functions that `role` does not own: each one's `owner`, and the statement that gives it to `role`. */
 const objects = (role: string): string => `(
   SELECT relowner AS owner, format('ALTER TABLE %s OWNER TO %s', oid::regclass, ${role}::regrole) AS hand_over
     FROM pg_class WHERE relnamespace = schema_oid AND relname = '${TABLE_NAME}' AND relowner <> ${role}

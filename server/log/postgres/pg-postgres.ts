@@ -1,4 +1,7 @@
-/** The `Postgres` port on the `pg` driver. A transaction is one call of one SQL function. */
+/**
+ * The `Postgres` port on the `pg` driver. A transaction is one call of a SQL function, or two if the function for appends
+ * declines it.
+ */
 import { randomInt } from 'node:crypto'
 import {
   ExternalStoreError,
