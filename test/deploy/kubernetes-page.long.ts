@@ -10,7 +10,7 @@ import { objectOf, render } from './render.js'
 
 const PAGE = 'docs/operations/kubernetes.md'
 const skip = programsMissing('openssl')
-const helmMissing = programsMissing('helm')
+const hasHelm = !programsMissing('helm')
 
 /** Both print their arguments to stderr, and a result to stdout, as if the release were installed. */
 const STUBS = 'kubectl() { echo "kubectl $*" >&2; echo found; }; helm() { echo "helm $*" >&2; echo found; }'
@@ -50,16 +50,20 @@ t.test('a restore keeps saved values, and the volumes of an installed release', 
   t.notMatch(stderr, /delete/)
 })
 
-t.test('the install on PostgreSQL mounts only Secrets that the page creates', { skip: helmMissing }, async (t) => {
-  const block = (part: string): string => snippet(part, 0, PAGE)
-  const values = { ...parse(block('adminKeySecret')), ...parse(block('mode: postgres')) }
-  const flags = ['--set', /--set (persistence\S+)/.exec(block('-f values.yaml -f postgres.yaml'))![1]!]
-  const { spec } = objectOf(await render(values, { flags }), 'StatefulSet')
-  t.same([spec.replicas, spec.volumeClaimTemplates], [2, undefined], 'two members without volumes')
-  const namesIn = (text: string, pattern: RegExp): string[] =>
-    [...text.matchAll(pattern)].map(([, name]) => name!).sort()
-  t.same(
-    namesIn(JSON.stringify(spec.template.spec.volumes), /"secretName":"([^"]+)"/g),
-    namesIn(block('openssl req') + block('postgres.secret'), /create secret generic (\S+)/g),
-  )
-})
+t.test(
+  'the install on PostgreSQL mounts only Secrets that the page creates',
+  { skip: hasHelm ? false : 'needs helm' },
+  async (t) => {
+    const block = (part: string): string => snippet(part, 0, PAGE)
+    const values = { ...parse(block('adminKeySecret')), ...parse(block('mode: postgres')) }
+    const flags = ['--set', /--set (persistence\S+)/.exec(block('-f values.yaml -f postgres.yaml'))![1]!]
+    const { spec } = objectOf(await render(values, { flags }), 'StatefulSet')
+    t.same([spec.replicas, spec.volumeClaimTemplates], [2, undefined], 'two members without volumes')
+    const namesIn = (text: string, pattern: RegExp): string[] =>
+      [...text.matchAll(pattern)].map(([, name]) => name!).sort()
+    t.same(
+      namesIn(JSON.stringify(spec.template.spec.volumes), /"secretName":"([^"]+)"/g),
+      namesIn(block('openssl req') + block('postgres.secret'), /create secret generic (\S+)/g),
+    )
+  },
+)
