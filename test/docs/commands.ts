@@ -1,9 +1,11 @@
 /** Renders the command definitions: a section per command for cli.md, and tables of settings for configuration.md. */
 import { commands, placeholder } from '@leasehold/server/cli'
+import { listFlags } from '#server/cli/api/pagination.js'
+import { withoutDefaults } from '#server/cli/commands/update/update.js'
 import { clientFlags } from '#server/cli/flags/client.js'
 import type { Command, Flag, Flags } from '#server/cli/framework/command.js'
 import { usage } from '#server/cli/framework/help.js'
-import { type Regions, table, wrap } from './markdown.js'
+import { type Regions, table } from './markdown.js'
 
 const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
 /** The first words of commands that have their own section in cli.md. */
@@ -19,25 +21,57 @@ const SERVE_TABLES: Readonly<Record<string, RegExp>> = {
 }
 /** More notes than this become a list. */
 const PARAGRAPH_NOTES_MAX = 3
-const NO_BREAK_SPACE = '\u00a0'
 
-const flagUsage = (name: string, flag: Flag): string =>
-  flag.type === 'boolean' ? `--${name}` : `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}`
+/** Flags that are described in one place, to which the sections of other commands link. */
+export interface SharedFlags {
+  readonly label: string
+  readonly flags: Flags
+}
+
+const named = (name: string): Command => commands.find((command) => command.name === name)!
+const flagsOf = (name: string): SharedFlags => ({
+  label: `As in [\`${name}\`](#leasehold-${name.replaceAll(' ', '-')})`,
+  flags: named(name).flags,
+})
+const asUpdate = ({ label, flags }: SharedFlags): SharedFlags => ({
+  label: `${label}, but without defaults`,
+  flags: withoutDefaults(flags),
+})
+const serveFlags = (table: string): SharedFlags => ({
+  label: `As in [\`serve\`](configuration.md#${table})`,
+  flags: named('serve').flags,
+})
+
+const LIST_FLAGS: SharedFlags = { label: '[List flags](#list-flags)', flags: listFlags }
+/** Where a command's shared flags are described. The default is `LIST_FLAGS`. */
+const SHARED_FLAGS: Readonly<Record<string, SharedFlags>> = {
+  run: flagsOf('lease acquire'),
+  'quota update': asUpdate(flagsOf('quota set')),
+  'pool update': asUpdate(flagsOf('pool set')),
+  recover: flagsOf('restore'),
+  'recover quorum': flagsOf('restore'),
+  'recover etcd': serveFlags('etcd'),
+  'recover postgres': serveFlags('postgresql'),
+}
+
+function flagUsage(name: string, flag: Flag): string {
+  if (flag.type === 'boolean') return `--${name}`
+  return `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}${flag.many ? '...' : ''}`
+}
+
+const withoutClientFlags = (flags: Flags): [string, Flag][] =>
+  Object.entries(flags).filter(([, flag]) => !CLIENT_FLAGS.includes(flag))
 
 /** The flags that configuration.md does not list. */
-const ownFlags = (command: Command): [string, Flag][] =>
-  command.configurable ? [] : Object.entries(command.flags).filter(([, flag]) => !CLIENT_FLAGS.includes(flag))
+const ownFlags = (command: Command): [string, Flag][] => (command.configurable ? [] : withoutClientFlags(command.flags))
 
+/** The operands and the required flags. The table has all flags. */
 export function synopsis(command: Command): string {
-  const own = ownFlags(command).map(([name, flag]) => {
-    const required = command.required?.includes(name) || flag.help.endsWith('(required)')
-    const text = required ? flagUsage(name, flag) : `[${flagUsage(name, flag)}]`
-    return flag.many ? `${text}...` : text
-  })
-  const flags = command.configurable ? ['[FLAGS]'] : own
+  const required = ownFlags(command)
+    .filter(([name, flag]) => command.required?.includes(name) || flag.help.endsWith('(required)'))
+    .map(([name, flag]) => flagUsage(name, flag))
   const [head, ...rest] = usage(command).split(/ (?=-- )/)
-  const parts = [...flags, ...rest].map((part) => part.replaceAll(' ', NO_BREAK_SPACE))
-  return wrap(['leasehold', head, ...parts].join(' '), 4).replaceAll(NO_BREAK_SPACE, ' ')
+  return ['leasehold', head, ...required, ...rest].join(' ')
 }
 
 function description(summary: string, lines: readonly string[]): string {
@@ -50,27 +84,34 @@ function description(summary: string, lines: readonly string[]): string {
   return `${summary}\n\n${notes.map((note) => `- ${note.replaceAll('\n', '\n  ')}`).join('\n')}`
 }
 
-/** What `leasehold help COMMAND` prints, as Markdown. */
-export function commandSection(command: Command): string {
+const commandRow = ([name, flag]: [string, Flag]): string[] => flagRow(name, flag, flag.env && code(flag.env))
+const commandTable = (flags: [string, Flag][]): string => table(['flag', 'meaning'], flags.map(commandRow))
+
+/** What `leasehold help COMMAND` prints, as Markdown. A flag whose row would equal that in `shared` is only named. */
+export function commandSection(command: Command, shared = SHARED_FLAGS[command.name] ?? LIST_FLAGS): string {
+  const sharedRows = new Set(Object.entries(shared.flags).map((entry) => commandRow(entry).join()))
+  const { linked = [], described = [] } = Object.groupBy(ownFlags(command), (entry) =>
+    sharedRows.has(commandRow(entry).join()) ? 'linked' : 'described',
+  )
+  const title = `leasehold ${command.name}`
   const summary = `${command.summary.replace(/^./, (first) => first.toUpperCase())}.`
-  const rows = ownFlags(command).map(([name, flag]) => flagRow(name, flag, flag.env && code(flag.env)))
   return [
-    `### leasehold ${command.name}`,
-    `\`\`\`text syntax\n${synopsis(command)}\n\`\`\``,
+    `### ${title}`,
+    ...(synopsis(command) === title ? [] : [code(synopsis(command))]),
     description(withCodeSpans(summary), command.notes ?? []),
-    ...(rows.length > 0 ? [table(['flag', 'meaning'], rows)] : []),
+    ...(linked.length > 0 ? [`${shared.label}: ${linked.map(([name]) => code(`--${name}`)).join(', ')}.`] : []),
+    ...(described.length > 0 ? [commandTable(described)] : []),
   ].join('\n\n')
 }
 
-/** One region per section, and `other` for the remaining commands. */
+/** One region per section, `other` for the remaining commands, and `list` for the flags of lists. */
 export function commandRegions(): Regions {
   const sectionOf = ({ name }: Command) => SECTIONS.find((word) => word === name.split(' ')[0]) ?? 'other'
-  return Object.fromEntries(
-    [...SECTIONS, 'other'].map((section) => {
-      const own = commands.filter((command) => sectionOf(command) === section)
-      return [section, own.map(commandSection).join('\n\n')]
-    }),
-  )
+  const sections = [...SECTIONS, 'other'].map((section) => {
+    const own = commands.filter((command) => sectionOf(command) === section)
+    return [section, own.map((command) => commandSection(command)).join('\n\n')]
+  })
+  return { ...Object.fromEntries(sections), list: commandTable(withoutClientFlags(listFlags)) }
 }
 
 const code = (text: unknown): string => `\`${text}\``
@@ -97,7 +138,7 @@ function settingsTable(flags: Flags): string {
 }
 
 export function settingRegions(): Regions {
-  const serve = commands.find(({ name }) => name === 'serve')!
+  const serve = named('serve')
   const tableOf = (flag: string) => Object.entries(SERVE_TABLES).find(([, names]) => names.test(flag))?.[0] ?? 'member'
   const tables = ['member', ...Object.keys(SERVE_TABLES)].map((region) => {
     const flags = Object.entries(serve.flags).filter(([name]) => tableOf(name) === region)

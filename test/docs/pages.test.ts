@@ -16,7 +16,7 @@ t.test('only regions are rewritten, and a missing or unknown region is an error'
   t.throws(() => fillRegions('page.md', page('old'), {}), /but has a/)
 })
 
-t.test('a synopsis marks optional and repeated flags, and puts them before the nested command', async (t) => {
+t.test('a synopsis has the required flags, before the nested command', async (t) => {
   const sample = command({
     name: 'try',
     summary: 'try a command',
@@ -27,10 +27,10 @@ t.test('a synopsis marks optional and repeated flags, and puts them before the n
       mode: { type: 'string', choices: ['a', 'b'], many: true, help: '' },
       quiet: { type: 'boolean', help: '' },
     },
-    required: ['token'],
+    required: ['token', 'mode'],
     run: async () => {},
   })
-  t.equal(synopsis(sample), 'leasehold try NAME --token N [--mode a|b]... [--quiet] -- CMD [ARG...]')
+  t.equal(synopsis(sample), 'leasehold try NAME --token N --mode a|b... -- CMD [ARG...]')
 })
 
 t.test("a command's section has its notes, and each flag's description and default", async (t) => {
@@ -42,16 +42,34 @@ t.test("a command's section has its notes, and each flag's description and defau
     flags: { count: { type: 'integer', default: 3, help: 'attempts, unless --once is set' } },
     run: async () => {},
   })
-  t.same(commandSection(sample).split('\n\n').slice(2), [
+  t.same(commandSection(sample).split('\n\n').slice(1), [
     'Try a command.\nSee `lease list --all`.',
     '| flag | meaning |\n|---|---|\n| `--count N` | attempts, unless `--once` is set (default: `3`) |',
+  ])
+})
+
+t.test('a shared flag is only named, unless the command changes its description or default', async (t) => {
+  const count = { type: 'integer', default: 3, help: 'attempts' } as const
+  const sample = command({
+    name: 'try',
+    summary: 'try a command',
+    operands: [{ name: 'NAME' }],
+    flags: { a: count, b: { ...count, default: 4 }, c: { ...count, help: 'rounds' } },
+    run: async () => {},
+  })
+  const shared = { label: 'As elsewhere', flags: { a: count, b: count, c: count } }
+  t.same(commandSection(sample, shared).split('\n\n').slice(1), [
+    '`leasehold try NAME`',
+    'Try a command.',
+    'As elsewhere: `--a`.',
+    '| flag | meaning |\n|---|---|\n| `--b N` | attempts (default: `4`) |\n| `--c N` | rounds (default: `3`) |',
   ])
 })
 
 t.test('many notes become a list, in which a note can have several lines', async (t) => {
   const notes = ['One.', 'Two, which', 'continues.', 'Three.', 'Four.']
   const sample = command({ name: 'try', summary: 'try a command', notes, operands: [], flags: {}, run: async () => {} })
-  t.same(commandSection(sample).split('\n\n').slice(2), [
+  t.same(commandSection(sample).split('\n\n').slice(1), [
     'Try a command.',
     '- One.\n- Two, which\n  continues.\n- Three.\n- Four.',
   ])

@@ -6,9 +6,9 @@ import { Columns, keyText } from '../io/output.js'
 import { getWithRetries } from './retry.js'
 
 export const listFlags = {
-  prefix: { type: 'string', format: 'prefix', help: 'list only names with this prefix' },
+  prefix: { type: 'string', format: 'prefix', help: 'only names with this prefix' },
   limit: { type: 'integer', min: 1, max: LIMITS.pageMax, help: 'maximum number of results (default: all)' },
-  after: { type: 'string', value: 'NAME', help: 'start after this name, to continue from a previous page' },
+  after: { type: 'string', value: 'NAME', help: 'start after this name' },
   all: { type: 'boolean', help: 'ignore --limit, and with --json, print one object per line' },
   ...clientFlags,
 } as const

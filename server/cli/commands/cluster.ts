@@ -14,7 +14,6 @@ export type ClusterBody = Body<'Cluster'>
 /** Extra timeout for a membership change, which needs two commits and may wait for the leader to be ready. */
 const CHANGE_TIMEOUT_MS = 15_000
 const NAME = { name: 'NAME', format: 'peer' } as const
-export const FORWARDING_NOTE = 'Any member accepts the request and forwards it to the leader.'
 /** Asks the member to forward the request, because a redirect to the leader fails if all members share one address. */
 export const FORWARDED = { waitMs: CHANGE_TIMEOUT_MS, headers: { 'leasehold-forward': 'true' } } as const
 const PEER_NOTE = 'If the member has two directories, write NAME@DIRECTORY, with the ID from "cluster status".'
@@ -60,7 +59,7 @@ function changeCommand(
     summary,
     operands: [operand],
     flags: clientFlags,
-    notes: [...notes, FORWARDING_NOTE],
+    notes,
     async run({ settings, operands: [first = ''], io }) {
       const http = connect(settings, io)
       return printMembers(await http.request<ClusterBody>({ ...FORWARDED, ...query(first) }), settings.json, io)
@@ -73,9 +72,7 @@ const status = command({
   summary: "show the cluster's members",
   operands: [],
   flags: clientFlags,
-  notes: [
-    'This is the view of the member that responds. The others report their applied index to it about once a second.',
-  ],
+  notes: ['This is the view of the member that responds. Applied indexes can be a second old.'],
   async run({ settings, io }) {
     const http = connect(settings, io)
     return printMembers(await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' }), settings.json, io)
@@ -104,9 +101,8 @@ const replace = command({
   },
   notes: [
     'First start the replacement under the old name, with an empty directory and --bootstrap never.',
-    'It joins as a learner and takes over the old vote once it has caught up. Progress goes to standard error.',
-    'If the command is interrupted or --wait expires (exit code 3), run it again to continue.',
-    FORWARDING_NOTE,
+    'It joins as a learner, and takes over the old vote once it has caught up.',
+    'After an interrupt or a timeout (exit code 3), run it again to continue.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)

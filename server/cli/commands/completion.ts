@@ -50,7 +50,7 @@ export const completion = command({
   notes: [
     'bash: add "source <(leasehold completion bash)" to ~/.bashrc.',
     'zsh: add "source <(leasehold completion zsh)" to ~/.zshrc, after compinit.',
-    'Names of leases, quotas, pools and members are fetched from the server at --url or LEASEHOLD_URL.',
+    'Names are completed from the server at --url or LEASEHOLD_URL.',
   ],
   async run({ operands: [shell], io }) {
     io.out(shell === 'zsh' ? ZSH : BASH)

@@ -38,8 +38,8 @@ export const listLeases = command({
     ...pageFlags,
   },
   notes: [
-    'A shared lease shows its oldest holder and the number of other slots in use, as in web-1+2. WAITED is the longest wait.',
-    'A lease that is "kept" stays held after its run has ended, so that other callers skip the job or wait for a retry.',
+    'A holder such as web-1+2 is the oldest one, with two others. WAITED is the longest wait.',
+    'A "kept" lease stays held after a run, so that other callers skip the job or wait for a retry.',
   ],
   run({ settings, io }) {
     const { holder, waiting, order } = settings
@@ -71,7 +71,7 @@ export const listWaiters = command({
   summary: 'list the waiters of a lease, next first',
   operands: [{ name: 'NAME', format: 'name' }],
   flags: { limit: listFlags.limit, ...clientFlags },
-  notes: [`Without --limit, it exits 4 if there are more than ${LIMITS.pageMax}.`],
+  notes: [`Without --limit, exits 4 if there are more than ${LIMITS.pageMax}.`],
   async run({ settings, operands: [name = ''], io }) {
     const path = `/v1/leases/${encodeURIComponent(name)}/waiters?limit=${settings.limit ?? LIMITS.pageMax}`
     const response = await connect(settings, io).request<Body<'Waiters'>>({ method: 'GET', path })

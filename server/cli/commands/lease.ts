@@ -29,7 +29,7 @@ const keyFlag = {
   type: 'string',
   format: 'idempotencyKey',
   value: 'KEY',
-  help: 'idempotency key; repeating the command with the same key takes effect only once',
+  help: 'idempotency key, which makes the command safe to repeat',
 } as const
 
 export function leasePath(name: string, action = ''): string {
@@ -63,10 +63,7 @@ const acquire = command({
     key: keyFlag,
     ...clientFlags,
   },
-  notes: [
-    'If the lease is offered after a wait, the command claims it at once by renewing it.',
-    'Exits 1 if the lease is still held when --wait expires.',
-  ],
+  notes: ['Exits 1 if the lease is still held when --wait expires.'],
   async run({ settings, operands: [name = ''], io }) {
     const uninterrupted = { ...io, signal: new AbortController().signal }
     const grant = await acquireLease({
@@ -159,9 +156,8 @@ const get = command({
   operands: [NAME],
   flags: { token: holderFlag, ...clientFlags },
   notes: [
-    'While a job, a leader or a partition group is held, it also shows the status and the last outcomes, unless --token is set.',
-    'Between runs, use "leasehold jobs get".',
-    `It exits 4 if the lease has more holders than the ${LIMITS.holdersPerReadMax} that it can show.`,
+    'While a job, a leader or a partition group is held, it also shows the outcomes. Between runs, use "jobs get".',
+    `Exits 4 if the lease has more than ${LIMITS.holdersPerReadMax} holders.`,
   ],
   async run({ settings, operands: [name = ''], io }) {
     const path = holderPath(name, settings.token)

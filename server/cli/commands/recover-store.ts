@@ -24,7 +24,7 @@ const withoutFlag = {
   type: 'string',
   many: true,
   value: 'NAME',
-  help: 'do not wait for this member, which stopped cleanly before the snapshot and has not run since; may be repeated',
+  help: 'do not wait for this member, which stopped cleanly before the snapshot and has not run since',
 } as const
 const jsonFlag = { type: 'boolean', help: 'print the report as JSON' } as const
 
@@ -105,8 +105,9 @@ export const recoverPostgres = command({
     'First stop the old primary, and every member that still uses it. The command needs no data directory.',
     'Without --accept-loss, members restore any lost entries. Each must be running, or have stopped cleanly.',
     'By running it, you confirm that no member has run lately besides those that "leasehold status" names, and that none has crashed.',
-    'With --accept-loss, nothing is served until --wait has passed, so that lost leases expire, even if the cluster looks intact.',
-    'That wait outlasts the lost leases that running members know of. If PostgreSQL has had a standby or a streamed backup, it lasts at least 2 minutes. If it is interrupted, it starts over.',
+    'With --accept-loss, even a healthy cluster serves nothing until --wait has passed, so that lost leases expire.',
+    'It waits longer if a running member knows of a longer lease, and at least 2 minutes if PostgreSQL has had a standby or a',
+    'streamed backup. After an interrupt, the wait starts over.',
   ],
   async run({ settings, io }) {
     const postgres = postgresSettingsOf(settings, io.env)

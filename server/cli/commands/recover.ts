@@ -32,9 +32,9 @@ export const recover = command({
   validate: validateBootstrapAddress,
   notes: [
     'Prefer restoring a backup if you have one. Stop the server first.',
-    'It is for a single server. A member of a larger cluster, or on etcd or PostgreSQL, rejoins with an empty directory.',
+    'It is for a single server. Any other member, also one on etcd or PostgreSQL, rejoins with an empty directory.',
     'The damaged files are kept in a subdirectory. The report lists what was lost.',
-    'Fencing tokens resume far above any that was ever granted, so earlier holders are fenced off.',
+    'Fencing tokens resume far above all earlier ones, so earlier holders are fenced off.',
   ],
   async run({ settings, io }) {
     if (!settings['accept-loss']) {
@@ -107,10 +107,10 @@ export const recoverQuorum = command({
   },
   validate: validateBootstrapAddress,
   notes: [
-    'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
+    'Use this only if a majority is permanently gone. If those members can return, wait for them, which loses nothing.',
     'Stop all servers first, and never start the old members again.',
-    'The new cluster has its own ID and one member. The report lists what may be lost, and the remaining steps.',
-    'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
+    'The report lists what may be lost, and the remaining steps.',
+    'Fencing tokens resume far above all earlier ones, so earlier holders are fenced off.',
   ],
   async run({ settings, io }) {
     const { data, into } = settings

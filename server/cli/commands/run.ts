@@ -34,7 +34,7 @@ export const run = command({
     'retry-delay': {
       type: 'string',
       format: 'duration',
-      help: 'with --attempts: the first backoff, up to 1h, which doubles up to 30x (default: 1s)',
+      help: 'with --attempts: first delay of the exponential backoff, up to 1h (default: 1s)',
     },
     'wait-for-run': {
       type: 'string',
@@ -79,9 +79,9 @@ export const run = command({
     }),
   notes: [
     'The command gets LEASEHOLD_TOKEN, LEASEHOLD_SLOT, LEASEHOLD_SLOTS, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL.',
-    'The lease is renewed while the command runs, and signals are forwarded to the command.',
-    'If renewals fail, its process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.',
-    'The cluster records whether the command succeeded. With --attempts, the command also gets LEASEHOLD_ATTEMPT.',
+    'The lease is renewed while the command runs, signals are forwarded, and the cluster records the outcome.',
+    "If renewals fail, the command's process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.",
+    'With --attempts, it also gets LEASEHOLD_ATTEMPT, which counts from 1.',
     '--at-least does not delay the exit, and raises a shorter --ttl unless --attempts is set.',
     'In an outage it keeps trying for the longer of --at-least and --wait-for-run, up to 5m.',
     'Processes that the command leaves running are killed after 2s. Start a service with setsid to keep it alive.',

@@ -43,7 +43,7 @@ const CRASH_SIGNALS = ['SIGABRT', 'SIGBUS', 'SIGFPE', 'SIGILL', 'SIGSEGV', 'SIGT
 
 const flags = {
   ...memberFlags({
-    name: "this member's name; a data directory is tied to the name that created it. With --postgres, the default is the name stored in the directory, or a generated one",
+    name: "this member's name, to which its data directory is tied. With --postgres, it defaults to the member name stored in the data directory, or a generated one",
     data: 'data directory; created if absent',
   }),
   listen: {
@@ -186,10 +186,10 @@ export const serve = command({
       : []),
   ],
   notes: [
-    'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
-    'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed that it is not ready.',
+    'On SIGTERM or SIGINT, it finishes the requests in flight and exits 0 within 5 s.',
+    'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
-    'A dry run reaches the running server as other commands do, with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE.',
+    '--dry-run reaches the running server with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE.',
   ],
   async run(call) {
     const { io } = call

@@ -19,7 +19,7 @@ export const watch = command({
   summary: 'stream changes to leases, quotas and pools',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {
-    prefix: { type: 'string', format: 'prefix', help: 'without NAME: show only names with this prefix' },
+    prefix: { type: 'string', format: 'prefix', help: 'without NAME: only names with this prefix' },
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor (default: with the next change)' },
     count: { type: 'integer', min: 1, help: 'exit after N changes' },
     ...clientFlags,

@@ -54,7 +54,7 @@ export const acquireFlags = {
     type: 'string',
     format: 'ttl',
     default: '10s',
-    help: 'time to live; the lease expires unless renewed within this time',
+    help: 'the lease expires unless it is renewed within this time',
   },
   wait: {
     type: 'string',
@@ -81,7 +81,7 @@ export const acquireFlags = {
     min: 1,
     max: LIMITS.slotsMax,
     default: 1,
-    help: 'most holders that may share the lease, this one included; 1 is exclusive',
+    help: 'maximum number of holders, including this one',
   },
 } as const
 

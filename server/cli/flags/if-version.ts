@@ -6,7 +6,7 @@ export const conditionFlag = (group: 'quota' | 'pool') =>
     'if-version': {
       type: 'integer',
       min: 0,
-      help: `apply only if the ${group} still has this version (see "${group} get"); 0 means that it must not exist`,
+      help: `apply only to this version of the ${group} (see "${group} get"); 0 means that it must not exist`,
     },
   }) as const
 

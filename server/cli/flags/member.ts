@@ -68,7 +68,7 @@ export const bootstrapFlag = {
     type: 'string',
     format: 'address',
     default: STANDALONE.advertised,
-    help: 'peer address at which members added later will reach this one',
+    help: 'peer address for members that are added later',
   },
 } as const satisfies Flags
 

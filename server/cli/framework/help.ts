@@ -95,6 +95,7 @@ function formatOperand({ name, optional, many }: Operand): string {
 function describeFlag(flag: Flag): string {
   const extras = [
     ...(flag.choices ? [flag.choices.join(' | ')] : []),
+    ...(flag.many ? ['repeatable'] : []),
     ...(flag.default === undefined || flag.default === '' ? [] : [`default ${flag.default}`]),
     ...(flag.env === undefined ? [] : [flag.env]),
   ]

@@ -19,6 +19,7 @@ const USAGE = `usage: npm run soak -- [--minutes M] [--seed S] [--require-progra
 
 The default is all parts, which test/README.md describes:
   ${Object.keys(PARTS).join(', ')}`
+const PART_WIDTH = Math.max(...Object.keys(PARTS).map((part) => part.length))
 const MINUTES_MAX = 7 * 24 * 60
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean', default: false } as const
@@ -60,5 +61,5 @@ async function soak(): Promise<boolean> {
 }
 
 if (values.help) console.log(USAGE)
-else if (values.list) console.log(files.map((file) => `${partOf(file)!.padEnd(12)}${file}`).join('\n'))
+else if (values.list) console.log(files.map((file) => `${partOf(file)!.padEnd(PART_WIDTH)}  ${file}`).join('\n'))
 else process.exitCode = (await soak()) ? 0 : 1

@@ -58,16 +58,16 @@ export function registerJobMetrics(registry: Registry): (metrics: JobMetrics) =>
   const gauge = (name: string, labelNames: readonly string[], help: string) =>
     new Gauge({ name: `leasehold_${name}`, help, labelNames, registers: [registry] })
   const gauges = {
-    totals: gauge(
-      'jobs',
-      ['kind', 'status'],
-      'Jobs, leaders and partition groups, by kind and status; counts all names',
+    totals: gauge('jobs', ['kind', 'status'], 'Number of all jobs, leaders and partition groups'),
+    status: gauge(
+      'job_status',
+      ['name', 'kind', 'status'],
+      'Always 1; the label is the status of a job, a leader or a partition group',
     ),
-    status: gauge('job_status', ['name', 'kind', 'status'], 'Always 1; the label is the current status'),
     problem: gauge(
       'job_problem',
       ['name', 'kind', 'problem'],
-      '1 while it has the problem, otherwise absent; a count for name="(other)"',
+      '1 while the work has the problem, otherwise absent; a count for name="(other)"',
     ),
     success: gauge(
       'job_last_success_seconds',
@@ -77,13 +77,13 @@ export function registerJobMetrics(registry: Registry): (metrics: JobMetrics) =>
     failures: gauge(
       'job_consecutive_failures',
       ['name'],
-      'Runs or rounds that failed in a row, also retried ones; the most of any slot',
+      'Runs or rounds that failed in a row, including retried ones, in the worst slot',
     ),
     due: gauge('job_due_seconds', ['name'], 'When an expected job is overdue without another success, in Unix time'),
     failure: gauge(
       'job_last_failure_seconds',
       ['name', 'error', 'holder'],
-      'When it last failed, in Unix time; only while its status is failing',
+      'When the work last failed, in Unix time; only while its status is failing',
     ),
   }
   return ({ totals, named, others }) => {

@@ -58,12 +58,12 @@ const LOSS_REASONS = valuesOf<Exclude<LossReason, 'suspended' | 'unreachable'>>(
 
 /** The HELP text of each gauge. */
 const GAUGES: Readonly<Record<GaugeName, string>> = {
-  ready: '1 if this member is ready to serve clients (/readyz returns 200), otherwise 0',
-  leading: '1 if this member is the leader, otherwise 0',
-  etcd_up: "1 if this member's requests to etcd succeed, otherwise 0",
-  etcd_latency_seconds: "Longest time that etcd took to answer one of this member's recent requests",
-  etcd_file_bytes: "Size of etcd's database file; absent while it is unknown",
-  etcd_used_bytes: "Part of etcd's database file that is in use; absent while it is unknown",
+  ready: '1 if this member is ready to serve clients (/readyz returns 200)',
+  leading: '1 if this member is the leader',
+  etcd_up: "1 if this member's requests to etcd succeed",
+  etcd_latency_seconds: "Longest latency of this member's recent requests to etcd",
+  etcd_file_bytes: "Size of etcd's database file, if known",
+  etcd_used_bytes: "Part of etcd's database file that is in use, if known",
   etcd_quota_bytes: "etcd's quota, as it reports it or as --etcd-quota-bytes gives it; +Inf if it has none",
   etcd_file_ratio: "Largest ratio of any etcd node's file to its quota; at 1, etcd rejects writes",
   etcd_size_unknown: '1 if etcd serves requests, but this member has not learned its size for 5 seconds',
@@ -75,37 +75,36 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   etcd_certificate_end_seconds:
     "Earliest expiry among etcd's server certificates and the CAs that verify them, in Unix time",
   etcd_compaction_overdue: '1 if nothing has compacted etcd for 3 hours, or while it grew by 25% of its quota',
-  postgres_up: "1 if this member's requests to PostgreSQL succeed, otherwise 0",
+  postgres_up: "1 if this member's requests to PostgreSQL succeed",
   postgres_awaiting_recovery: '1 if PostgreSQL has failed over or was restored, and this member waits for a recovery',
-  postgres_lossless_failover: '1 if this member has --postgres-lossless-failover, otherwise 0',
-  postgres_latency_seconds: "Longest time that PostgreSQL took to answer one of this member's recent requests",
-  postgres_table_bytes: "Size of the cluster's table, with its indexes and dead rows; absent while it is unknown",
-  postgres_dead_rows: "Deleted rows of the cluster's table that vacuum has not removed yet; absent while it is unknown",
+  postgres_lossless_failover: '1 if this member has --postgres-lossless-failover',
+  postgres_latency_seconds: "Longest latency of this member's recent requests to PostgreSQL",
+  postgres_table_bytes: "Size of the cluster's table, with its indexes and dead rows, if known",
+  postgres_dead_rows: "Deleted rows of the cluster's table that vacuum has not removed yet, if known",
   postgres_vacuum_blocked:
     '1 if the table has had at least 100000 dead rows for 30 minutes, and their number has not fallen',
   voters: 'Voting members in the cluster configuration; only on Raft',
   voters_live: 'Voting members that this member is in contact with, including itself; only on Raft',
-  leases: 'Lease slots in use, in the state that this member has applied; an exclusive lease has one slot',
+  leases: 'Lease slots in use; an exclusive lease has one',
   waiters: 'Acquire requests waiting for a lease, cluster-wide',
   heap_limit_bytes: 'Heap limit for long-lived objects (--max-old-space-size)',
   client_bytes: 'Estimated heap size of connections, watches, waiting requests and requests in flight',
   client_budget_bytes: "This member's memory budget for clients, including what they may borrow from the state",
   state_bytes: 'Estimated heap size of the replicated state',
-  state_budget_bytes: 'Smallest memory budget of any member; above it, writes that grow the state are rejected',
-  idempotency_records: 'Idempotency records and ack marks, cluster-wide; flat under a steady load',
+  state_budget_bytes: 'Smallest state budget of any member; above it, writes that add state are rejected',
+  idempotency_records: 'Idempotency records and acknowledgment marks in the cluster',
   idempotency_bytes: 'Estimated heap size of idempotency records, which is part of the replicated state',
   key_plans: 'Keys that have an assigned plan, in all quotas',
   key_plans_limit: 'Keys with an assigned plan that the cluster has room for',
   key_anchors: 'Keys that have an anchor, in all quotas',
   key_anchors_limit: 'Keys with an anchor that the cluster has room for',
-  outcome_records:
-    'Outcome records: one for each slot of a job, each leader, each partition and the workers of each group',
+  outcome_records: 'Outcome records of jobs, leaders and partition groups',
   outcome_records_in_use: 'Outcome records that cannot be evicted: of running work, open windows and expected jobs',
   outcome_records_limit: 'Maximum number of outcome records',
   usage_keys: 'Keys that have usage of an allowance',
   usage_reservations: 'Open reservations that have a TTL',
-  usage_bytes: 'Estimated memory that the usage of allowances takes',
-  usage_budget_bytes: 'Smallest memory budget for usage of any member; above it, takes for new keys are rejected',
+  usage_bytes: 'Estimated memory for the usage of allowances',
+  usage_budget_bytes: 'Smallest usage budget of any member; above it, takes for new keys are rejected',
   sessions: 'Open WebSocket sessions of Node.js clients on this member',
   json_sessions: 'Open WebSocket sessions of Python clients on this member',
   sessions_in_line: 'Clients queued for a WebSocket session because many connected at once',
@@ -113,7 +112,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   clock_offset_seconds: "How far this member's wall clock is ahead of the median of the members' clocks",
   date_jump_seconds: 'The last jump of the median wall clock within an hour, negative if backward; otherwise 0',
   apply_lag: 'Log entries that are committed but not yet applied on this member',
-  applied_index: 'Index of the last log entry applied on this member; compare members to detect lag',
+  applied_index: 'Index of the last log entry that this member has applied',
   quota_admitted_shadow: 'Requests that shadow quotas admitted but would have denied, since process start',
   quota_admitted_unavailable: 'Requests admitted without tokens because of whenUnavailable: allow, since process start',
   gateway_charges_failed:
@@ -125,7 +124,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   pool_frames_skipped: 'Pool updates skipped because the client had not read the previous one, since process start',
   log_entries: 'Log entries retained so that lagging members can catch up',
   loop_stall_seconds: 'Longest event-loop stall since the previous scrape',
-  intake_in_flight: 'Writes that this member has admitted and that are in flight through the log',
+  intake_in_flight: 'Admitted writes that are in flight through the log',
   intake_limit: 'Current adaptive limit on in-flight writes',
   intake_queue_age_seconds: 'Queueing delay of writes: the minimum over recent writes',
   connections: 'Open client connections, including WebSocket sessions',
@@ -135,7 +134,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   api_key_expiry_seconds: 'Earliest expiry of any valid API key, in Unix time; 0 if none expires',
   history_missing_events: 'History events that were not trimmed, but that this member lacks',
   disk_free_bytes: 'Free space on the disk that holds the data directory',
-  disk_low: '1 if free disk space is below --disk-low-bytes, otherwise 0',
+  disk_low: '1 if free disk space is below --disk-low-bytes',
 }
 
 /** Gauges of one engine or format. They have no series until they are set, because a 0 would mislead alerts. */
@@ -190,14 +189,14 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     const registers = [this.#registry]
     const requests: Counter<'op' | 'outcome' | 'reason'> = new Counter({
       name: 'leasehold_requests_total',
-      help: 'Finished requests by operation, outcome and reason',
+      help: 'Finished requests',
       labelNames: ['op', 'outcome', 'reason'],
       registers,
       collect: () => this.#collect(requests),
     })
     const received: Counter = new Counter({
       name: 'leasehold_requests_received_total',
-      help: 'Requests received; equals the sum of leasehold_requests_total when none is in flight',
+      help: 'Requests received, including those in flight',
       registers,
       collect: () => {
         received.reset()
@@ -206,14 +205,14 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     })
     const refusals: Counter<'class' | 'cause'> = new Counter({
       name: 'leasehold_refusals_total',
-      help: 'Requests rejected by admission control without being executed, by priority class and cause',
+      help: 'Requests that admission control rejected without executing them',
       labelNames: ['class', 'cause'],
       registers,
       collect: () => this.#collectRefusals(refusals),
     })
     this.#connectionsRefused = new Counter({
       name: 'leasehold_connections_refused_total',
-      help: 'Connections rejected at a limit or for a bad credential, or closed for reading too slowly, by reason',
+      help: 'Connections rejected at a limit or for a bad credential, or closed for reading too slowly',
       labelNames: ['reason'],
       registers,
     })
@@ -347,30 +346,30 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
   const registers = [registry]
   const engineInfo = new Gauge({
     name: 'leasehold_engine_info',
-    help: 'Always 1; the label is raft, etcd or postgres. The gauges of a store have values only on that store',
+    help: 'Always 1; the label is raft, etcd or postgres',
     labelNames: ['engine'],
     registers,
   })
   const changes = new Counter({
     name: 'leasehold_leader_changes_total',
-    help: 'Leader changes seen since process start',
+    help: 'Leader changes that this member has seen',
     registers,
   })
   const postgresWait = new Gauge({
     name: 'leasehold_postgres_wait',
-    help: 'Present, as 1, while the cluster waits although PostgreSQL answers; the labels say why, for whom, and which command ends the wait',
+    help: '1 while the cluster waits although PostgreSQL responds, otherwise absent; the labels give the cause, the awaited members and the command that ends the wait',
     labelNames: ['cause', 'members', 'command'],
     registers,
   })
   const linkUp = new Gauge({
     name: 'leasehold_peer_link_up',
-    help: '1 if this member has a link to the peer, otherwise 0; if both ends report 0, they run but cannot reach each other',
+    help: '1 if this member has a link to the peer; if both ends report 0, they run but cannot reach each other',
     labelNames: ['peer', 'link'],
     registers,
   })
   const poolWorkers = new Gauge({
     name: 'leasehold_pool_workers',
-    help: 'Workers in a pool, by state; pools that are not reported by name are summed as pool="(other)"',
+    help: 'Workers in a pool; pool="(other)" sums the unnamed pools',
     labelNames: ['pool', 'state'],
     registers,
   })
@@ -382,13 +381,13 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
   })
   const waitingTakes = new Gauge({
     name: 'leasehold_quota_waiting_takes',
-    help: 'Takes that wait for tokens at this member or in its clients; sum over the members',
+    help: 'Takes that wait for tokens at this member or in its clients',
     labelNames: ['quota'],
     registers,
   })
   const longestWait = new Gauge({
     name: 'leasehold_quota_longest_wait_seconds',
-    help: 'How long the oldest take that waits at this member or in its clients has waited',
+    help: 'Longest wait of a take that is waiting at this member or in its clients',
     labelNames: ['quota'],
     registers,
   })

@@ -59,7 +59,7 @@ const create = command({
       many: true,
       format: 'name',
       value: 'ROLE',
-      help: 'also grant this role to the principal; may be repeated',
+      help: 'also grant this role to the principal',
     },
     expires: {
       type: 'string',

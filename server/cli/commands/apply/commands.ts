@@ -15,7 +15,7 @@ export const apply = command({
       many: true,
       format: 'scope',
       value: 'NAME',
-      help: 'also delete this name and those under NAME/ if the files lack them, of the kinds that they declare; may be repeated',
+      help: 'also delete this name and those under NAME/ if the files lack them, but only in the sections that the files have',
     },
     strict: {
       type: 'boolean',
@@ -29,10 +29,10 @@ export const apply = command({
   needsWholeOutput: true,
   notes: [
     'FILE may be a directory of .yaml, .yml and .json files, or - for standard input.',
-    'Omitted fields are reset to their defaults. If that would stop billing, it refuses, and names the explicit form.',
+    'Omitted fields are reset to their defaults. A file is refused if that would stop billing.',
     '--prune NAME/ covers only the names under it, and NAME* every name that starts with NAME.',
     '--prune keeps the usage, assigned plans and anchors of a quota, as "quota delete" does.',
-    'If the files have any problem, reports all of them, changes nothing and exits 2.',
+    'If any file has a problem, it changes nothing and exits 2.',
   ],
   async run({ settings, operands, io }) {
     const { applyFiles } = await import('./apply.js')
@@ -57,12 +57,12 @@ export const exportConfig = command({
       many: true,
       choices: ['quotas', 'pools', 'roles'],
       value: 'SECTION',
-      help: 'export only this section; may be repeated',
+      help: 'export only this section',
     },
     ...clientFlags,
     json: { type: 'boolean', help: 'print JSON instead of YAML' },
   },
-  notes: ['It exits 4 if your permissions hide anything. Select what you may read with --prefix and --only.'],
+  notes: ['Exits 4 if your permissions hide anything. Select what you may read with --prefix and --only.'],
   needsWholeOutput: true,
   async run({ settings, io }) {
     const { exportCluster } = await import('./export.js')

@@ -21,8 +21,8 @@ export const restore = command({
   validate: validateBootstrapAddress,
   notes: [
     'Use - as FILE for standard input.',
-    'The new cluster has its own ID. The report lists the steps that keep the old one from running beside it.',
-    'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
+    'The report lists the steps that keep the old cluster from running beside the new one.',
+    'Fencing tokens resume far above all earlier ones, so earlier holders are fenced off.',
   ],
   async run({ settings, operands: [path = ''], io }) {
     if (path !== '-') await expectFile(path)

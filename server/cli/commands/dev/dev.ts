@@ -50,7 +50,7 @@ export const dev = command({
       max: PORT_MAX,
       value: 'PORT',
       default: 7420,
-      help: 'first port; each member uses two consecutive ports, for clients and for peers',
+      help: 'first port; each member uses two, for clients and for peers',
     },
     data: {
       type: 'string',
@@ -60,13 +60,13 @@ export const dev = command({
     },
     etcd: {
       type: 'boolean',
-      help: 'keep the log in three local etcd processes (from the PATH); they use the six ports from PORT + 6',
+      help: 'keep the log in three local etcd processes from the PATH, on six ports from PORT + 6',
     },
     secure: {
       type: 'boolean',
       help: 'enable TLS and authentication; certificates and the admin key are generated in DIRECTORY/secure',
     },
-    demo: { type: 'boolean', help: 'run a sample workload of jobs, leases, quotas and pools, to watch in the console' },
+    demo: { type: 'boolean', help: 'run a sample workload, to watch in the console' },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
     'display-name': { ...displayNameFlag, help: 'cluster name that the console and "leasehold status" show' },
     'log-level': {
@@ -88,8 +88,7 @@ export const dev = command({
     ...(settings.prepare && !settings.secure ? ['--prepare requires --secure'] : []),
   ],
   notes: [
-    "Each log line is prefixed with its member's name. Ctrl-C stops all members; the data is kept for the next start.",
-    'A member that exits is not restarted, but the command to restart it is printed.',
+    'Ctrl-C stops all members, and keeps their data. A member that exits is not restarted.',
     'Exits 1 if a member fails to start, or once all members have exited.',
   ],
   async run({ settings, io }) {

@@ -26,15 +26,12 @@ const listJobs = command({
       type: 'string',
       choices: ['failing', 'overdue', 'unowned', 'ok'],
       value: 'STATUS',
-      help: 'list only those with this status',
+      help: 'only this status',
     },
     ...pageFlags,
-    after: { type: 'string', value: 'CURSOR', help: 'start after this cursor, to continue from a previous page' },
+    after: { type: 'string', value: 'CURSOR', help: 'start after this cursor' },
   },
-  notes: [
-    'Failing ones come first, then overdue and unowned ones. HOLDER is who runs it now, with the number of others, as in web-1+2.',
-    '"leasehold jobs get NAME" shows the details of one, and "leasehold jobs delete NAME" removes one that is retired.',
-  ],
+  notes: ['Failing ones come first, then overdue and unowned ones. A holder such as web-1+2 runs it with two others.'],
   run({ settings, io }) {
     const { status } = settings
     const isFiltered = Boolean(status ?? settings.prefix)
@@ -59,8 +56,7 @@ const getJob = command({
   operands: [NAME],
   flags: clientFlags,
   notes: [
-    `It lists the last ${LIMITS.recentRunsMax} runs of a job, or terms of a leader, newest first. One that is "stopped" ended without an outcome.`,
-    'If there are several partitions or slots, each that has run has a row: failing ones first, then partitions without a holder.',
+    `Lists the last ${LIMITS.recentRunsMax} runs or terms, or a row for each partition or slot. A "stopped" run ended without an outcome.`,
   ],
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io).request<Body<'Job'>>({ method: 'GET', path: jobPath(name) })
@@ -78,12 +74,10 @@ const getJob = command({
 
 const deleteJob = command({
   name: 'jobs delete',
-  summary: 'delete the outcomes of a job, a leader or a partition group that is retired',
+  summary: 'delete the outcomes of a retired job, leader or partition group',
   operands: [NAME],
   flags: clientFlags,
-  notes: [
-    'Its lease and its history are not affected. If it runs again, it gets a new record. Exits 1 if it has no record.',
-  ],
+  notes: ['Its lease and its history are not affected. Exits 1 if it has no record.'],
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io).request<Body<'JobDeleted'>>({ method: 'DELETE', path: jobPath(name) })
     if (settings.json) io.out(jsonLine(response))

@@ -96,7 +96,7 @@ const leave = command({
     settings['keep-place'] && settings.token === undefined
       ? ['--keep-place requires --token; see also "pool cordon"']
       : [],
-  notes: ['Its tenants get other workers. Without --token, removes whichever process has joined under that ID.'],
+  notes: ['Its tenants get other workers.'],
   async run({ settings, operands: [name = '', worker = ''], io }) {
     const keepPlace = settings['keep-place'] ? '&keepPlace=true' : ''
     const query = settings.token === undefined ? '' : `?token=${settings.token}${keepPlace}`

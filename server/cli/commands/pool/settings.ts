@@ -28,10 +28,7 @@ export const set = command({
   summary: 'create a worker pool, or replace its settings',
   operands: [NAME],
   flags: { ...specFlags, ...conditionFlag('pool'), ...clientFlags },
-  notes: [
-    'Omitted settings are reset to their defaults. To keep them, use "pool update".',
-    'With pool:read, it warns about each setting that it dropped, and prints a command that restores them.',
-  ],
+  notes: ['Omitted settings are reset to their defaults. To keep them, use "pool update".'],
   async run(call) {
     const { settings, operands, io } = call
     const [name = ''] = operands
@@ -59,7 +56,7 @@ export const update = command({
   operands: [NAME],
   flags: { ...withoutDefaults(specFlags), ...updateFlags },
   notes: [
-    'It prints the difference, and never overwrites a concurrent change. It needs pool:read and pool:set.',
+    'It never overwrites a concurrent change, and needs pool:read and pool:set.',
     "A change of --class also resets --overlap. A pool's version changes with its workers too.",
     "A dry run does not check write permissions, or conflicts with the pool's workers and tenants.",
   ],

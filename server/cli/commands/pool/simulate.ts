@@ -33,7 +33,7 @@ const syntheticFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.poolWorkersMax,
-    help: 'simulate a synthetic pool with this many workers',
+    help: 'number of workers in the synthetic pool',
   },
   zones: {
     type: 'integer',
@@ -51,7 +51,7 @@ const syntheticFlags = {
     type: 'integer',
     min: 0,
     max: LIMITS.isolatedShardMax - 1,
-    help: 'make the synthetic pool isolated, with at most N workers shared by two tenants, and report how many tenants fit',
+    help: 'make the synthetic pool isolated with this overlap, and report how many tenants fit',
   },
 } as const
 
@@ -60,15 +60,15 @@ const flags = {
   lose: {
     type: 'string',
     format: 'workers',
-    help: 'simulate losing these workers (synthetic workers are named w1, w2, ...)',
+    help: 'lose these workers; synthetic ones are named w1, w2, ...',
   },
   'lose-zone': {
     type: 'string',
     format: 'zone',
-    help: 'simulate losing this zone (synthetic zones are named z1, z2, ...)',
+    help: 'lose this zone; synthetic ones are named z1, z2, ...',
   },
-  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, help: 'simulate adding this many workers' },
-  resize: { type: 'integer', min: 1, max: LIMITS.shardSizeMax, help: 'simulate changing the shard size to N' },
+  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, help: 'add this many workers' },
+  resize: { type: 'integer', min: 1, max: LIMITS.shardSizeMax, help: 'change the shard size to N' },
   sample: { type: 'integer', min: 2, max: TENANTS_MAX, default: 10_000, help: 'number of synthetic tenants' },
   tenants: {
     type: 'string',
@@ -93,7 +93,7 @@ export const simulate = command({
   summary: 'simulate shard overlap, worker failures and resizing',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags,
-  notes: ['With NAME, fetches the pool from the server. With --workers, builds a synthetic pool and needs no server.'],
+  notes: ['Without NAME, it simulates a synthetic pool of --workers, and needs no server.'],
   async run({ settings, operands: [name = ''], io }) {
     const pool = name === '' ? await syntheticPool(settings) : await fetchPool(name, settings, io)
     const { json, sample, tenants: path } = settings

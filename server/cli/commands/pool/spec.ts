@@ -18,7 +18,7 @@ export const specFlags = {
     choices: ['stateless', 'isolated'],
     value: 'CLASS',
     default: POOL_DEFAULTS.class,
-    help: "stateless shards are computed from the pool's map; isolated shards are stored and have bounded overlap",
+    help: 'stateless shards are computed; isolated shards are stored and have bounded overlap',
   },
   overlap: {
     type: 'integer',
@@ -58,7 +58,7 @@ export const specFlags = {
     type: 'string',
     format: 'duration',
     default: '5s',
-    help: 'interval at which workers that have joined enter the pool, as one batch',
+    help: 'interval at which new workers enter the pool, as one batch',
   },
   forget: {
     type: 'string',
@@ -77,7 +77,7 @@ export const specFlags = {
     type: 'string',
     format: 'duration',
     default: '0ms',
-    help: 'how far back "pool shard --lookback" and the client\'s lookback include a tenant\'s former workers',
+    help: "how far back a lookback includes a tenant's former workers",
   },
 } as const
 

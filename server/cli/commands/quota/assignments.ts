@@ -25,8 +25,8 @@ export const assignments = command({
   validate: ({ csv, json }) => (csv && json ? ['--csv and --json cannot be combined'] : []),
   needsWholeOutput: true,
   notes: [
-    'It also lists what a deleted quota has kept. Exits 0 only if the list is complete.',
-    'If any key has a pending plan, CSV has the columns pending_plan and pending_at. A time without a plan is a cancellation.',
+    'It also works on a deleted quota. Exits 0 only if the list is complete.',
+    'If any plan is pending, CSV has the columns pending_plan and pending_at. A time without a plan is a cancellation.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)

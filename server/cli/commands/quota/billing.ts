@@ -38,7 +38,7 @@ export const unbilledFlag = {
     many: true,
     format: 'quotaKey',
     value: 'KEY',
-    help: 'allow mapping this key to another quota although it has usage, a plan or an anchor, which stops billing it; may be repeated',
+    help: 'allow mapping this key to another quota, although that stops billing it',
   },
 } as const
 

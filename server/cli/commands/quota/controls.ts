@@ -36,7 +36,7 @@ const pause = command({
   summary: 'reject all takes from a quota and its descendants for a time',
   operands: [NAME, DURATION],
   flags: clientFlags,
-  notes: ['A longer pause that is in effect is kept.'],
+  notes: ['It never shortens a pause.'],
   run: ({ settings, operands: [name = '', duration = ''], io }) =>
     send(settings, io, quotaPath(name, '/pause'), duration, (left) => `paused ${name} for ${left ?? duration}`),
 })
@@ -57,7 +57,7 @@ const block = command({
   summary: 'reject all takes for one key of a per-key quota for a time',
   operands: [NAME, KEY, DURATION],
   flags: clientFlags,
-  notes: ['A longer block that is in effect is kept.'],
+  notes: ['It never shortens a block.'],
   run: ({ settings, operands: [name = '', key = '', duration = ''], io }) =>
     send(settings, io, blockPath(name, key), duration, (left) => `blocked ${keyText(key)} for ${left ?? duration}`),
 })

@@ -30,8 +30,8 @@ export const remove = command({
   validate: (settings) =>
     settings['erase-usage'] && settings['keep-usage'] ? ['--erase-usage and --keep-usage cannot be combined'] : [],
   notes: [
-    'What it keeps stays readable until its windows expire, and applies again if the quota returns by then.',
-    '--erase-usage first sums the tokens, unless it lacks quota:read. Takes made meanwhile may be missed.',
+    'They stay readable until their windows expire, and apply again if the quota returns by then.',
+    'The total that --erase-usage prints needs quota:read, and can miss concurrent takes.',
     'A dry run does not check write permissions, or whether another quota uses this one.',
   ],
   async run({ settings, operands: [name = ''], io }) {

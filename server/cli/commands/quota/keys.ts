@@ -148,9 +148,9 @@ const key = command({
       type: 'string',
       format: 'name',
       value: 'PLAN',
-      help: 'assign this plan to the key, overriding any plan that a take selects',
+      help: 'assign this plan, which overrides the plan that a take selects',
     },
-    'no-plan': { type: 'boolean', help: 'remove the plan assigned to the key' },
+    'no-plan': { type: 'boolean', help: 'remove the assigned plan' },
     'at-renewal': {
       type: 'boolean',
       help: "apply --plan or --no-plan at the key's renewal, instead of now",
@@ -177,11 +177,9 @@ const key = command({
       '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
     }),
   notes: [
-    'With --plan, --no-plan, --anchor or --no-anchor, it changes the key, and first prints the old and new values on stderr.',
     'A key without an assigned plan is shown under the plan that its last denied take named, except with --json.',
-    'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
-    'The next month then ends on the new anchor day, so it can be short. To start a month now, use "quota subscribe".',
-    'To undo a change that is pending until the renewal, name the plan that the key has now with --at-renewal.',
+    'If the key\'s month has usage or a grant, a new anchor applies when that month ends. To start a month now, use "quota subscribe".',
+    "To undo a pending change, name the key's current plan with --at-renewal.",
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
@@ -270,7 +268,7 @@ const grant = command({
     ...underPlanFlag,
     ...clientFlags,
   },
-  notes: ["Grants add up. They do not change the key's rates or its recorded usage."],
+  notes: ['Grants add up, and change neither rates nor recorded usage.'],
   async run({ settings, operands: [name = '', key = '', count = ''], io }) {
     const { per, 'take-back': takesBack, 'under-plan': plan } = settings
     const tokens = Number(count)
@@ -301,11 +299,7 @@ const reset = command({
     },
     ...clientFlags,
   },
-  notes: [
-    'The reset applies at every member. It does not end a block, and grants stay.',
-    'Cleared tokens no longer count toward an allowance, but they stay billable.',
-    'To add tokens and leave the usage as it is, use "quota grant".',
-  ],
+  notes: ['Blocks and grants stay, and cleared tokens stay billable.'],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const { only } = settings
     const path = keyPath(name, key, only === undefined ? '/reset' : `/reset?only=${only}`)

@@ -36,7 +36,7 @@ const NAME = { name: 'NAME', format: 'name' } as const
 const POLL_INTERVAL_MS = 1_000
 /** A row of the list only counts more plans than this. */
 const PLAN_NAMES_MAX = 5
-const WAITING_NOTE = 'If takes are waiting for tokens, WAITING counts them, and WAITED is the longest wait.'
+const WAITING_NOTE = 'WAITING counts waiting takes, and WAITED is the longest wait.'
 const EXITS_IF_MISSING =
   'exits 4 if takes are missing, because a member did not report, or restarted in the last 5 minutes.'
 
@@ -45,10 +45,7 @@ export const get = command({
   summary: "show a quota's settings, available tokens, and recent and waiting takes",
   operands: [NAME],
   flags: clientFlags,
-  notes: [
-    'A take also needs the tokens of every ancestor. If one has fewer available, "limited by" names it.',
-    'The counts of takes do not include takes from its children, although those spend its tokens.',
-  ],
+  notes: ['"limited by" names an ancestor that has fewer tokens. The counts of takes exclude those from child quotas.'],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const response = await http.request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
@@ -92,7 +89,7 @@ export const listQuotas = command({
       type: 'string',
       choices: ['name', 'denied', 'waiting'],
       value: 'ORDER',
-      help: `denied: list up to ${RANKED_MAX} quotas with denials in the last 5 minutes, most denied first; waiting: those with waiting takes, longest wait first`,
+      help: `denied: up to ${RANKED_MAX} quotas with denials in the last 5 minutes; waiting: quotas with waiting takes`,
     },
     ...listFlags,
   },
@@ -101,8 +98,7 @@ export const listQuotas = command({
       [`--order ${order} cannot be combined with --after or --all`]: order !== 'name' && (after !== undefined || all),
     }),
   notes: [
-    "AVAILABLE counts a quota's own tokens. A take is still denied if an ancestor has none.",
-    'WOULD-DENY counts the takes that were admitted only because the quota is in shadow mode.',
+    "AVAILABLE ignores the quota's ancestors. WOULD-DENY counts takes that only shadow mode admitted.",
     WAITING_NOTE,
     `With --order denied or waiting, it ${EXITS_IF_MISSING}`,
   ],
@@ -153,9 +149,9 @@ export const top = command({
       type: 'string',
       choices: ['requested', 'denied', 'waiting'],
       value: 'ORDER',
-      help: 'denied: list only keys that were denied, most denied first; waiting: only keys with waiting takes, longest wait first',
+      help: 'denied: only keys with denials; waiting: only keys with waiting takes',
     },
-    key: { type: 'string', format: 'quotaKey', value: 'KEY', help: 'show only this key' },
+    key: { type: 'string', format: 'quotaKey', value: 'KEY', help: 'only this key' },
     ...clientFlags,
   },
   notes: [
@@ -201,7 +197,7 @@ export const watch = command({
   summary: 'print a quota whenever it changes',
   operands: [NAME],
   flags: { count: { type: 'integer', min: 1, help: 'exit after printing N lines' }, ...clientFlags },
-  notes: ['Polls about once a second until interrupted. With --json, each line is the whole quota.'],
+  notes: ['Polls about once a second. With --json, each line is the whole quota.'],
   async run({ settings, operands: [name = ''], io }) {
     let seen = 0
     for await (const { body } of pollChanges(connect(settings, io), name, io)) {

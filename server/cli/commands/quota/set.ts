@@ -38,10 +38,10 @@ export const set = command({
       ...noneChecks(settings),
     }),
   notes: [
-    'Omitted allowances, time zone and plans are kept. Remove them with --allowance none, --time-zone UTC and --plan none.',
-    'Other omitted settings are reset, and it prints a command that restores them. To keep them, use "quota update".',
+    'Omitted allowances, time zone and plans are kept. Remove them with "--allowance none", "--time-zone UTC" and "--plan none".',
+    'Other omitted settings are reset. To keep them, use "quota update".',
     'It refuses an omission that would stop billing or turn a limit off. Some of these checks need quota:read.',
-    'A change never refills a shared quota. Each key keeps its usage, so a larger burst leaves it more tokens.',
+    'A change never refills a shared quota, and each key keeps its usage.',
   ],
   async run(call) {
     const { settings, given, operands, io } = call

@@ -28,9 +28,8 @@ export const subscribe = command({
   validate: ({ plan, 'no-plan': noPlan }) =>
     (plan === undefined) === !noPlan ? ['give either --plan or --no-plan'] : [],
   notes: [
-    'The ended month stays in "quota usage" under its own plan. Later months start by themselves.',
-    'A repeat changes nothing. Without --idempotency-key, a call is a repeat if a subscription to that plan started the',
-    'current month, and the key still has the plan. It needs quota:assign.',
+    'The ended month stays in "quota usage". The command needs quota:assign.',
+    'A repeat changes nothing. To start the same plan again within its first month, pass a new --idempotency-key.',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const { plan = null, 'idempotency-key': id } = settings

@@ -34,11 +34,11 @@ export const take = command({
       type: 'string',
       format: 'quotaKey',
       value: 'KEY',
-      help: 'rate-limit key whose bucket is charged, for a per-key quota',
+      help: 'key to charge, for a per-key quota',
     },
     plan: { type: 'string', format: 'name', value: 'PLAN', help: 'plan that sets the limit for --key' },
     'up-to': { type: 'boolean', help: 'take as many tokens as are available, up to --cost' },
-    peek: { type: 'boolean', help: 'report whether the take would be admitted, without taking anything' },
+    peek: { type: 'boolean', help: 'check the take without charging it' },
     wait: {
       type: 'string',
       format: 'wait',
@@ -53,10 +53,8 @@ export const take = command({
       '--wait and --peek cannot be combined': peek && parseWait(wait) > 0,
     }),
   notes: [
-    'Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.',
-    'With --wait, it is denied as soon as the tokens cannot arrive in time. An interrupt ends the wait.',
-    'If there are several limits or an allowance, lists each. A retry is never charged to an allowance twice.',
-    'A take that fails with an unknown outcome is canceled, which refunds its allowances.',
+    'If the take is denied, it prints when to retry and exits 1. With --wait, that happens as soon as the tokens cannot arrive in time.',
+    'A retry never charges an allowance twice, and a take that fails with an unknown outcome refunds it.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings

@@ -28,9 +28,8 @@ export const update = command({
   flags: { ...changeFlags, ...unbilledFlag, ...updateFlags },
   validate: (settings) => failedChecks(noneChecks(settings)),
   notes: [
-    'A rate or allowance replaces the one with the same period, or is added. Limits with other periods still apply.',
-    'A rate without a burst keeps a custom burst. The flags that remove something may be repeated.',
-    'It prints the difference, and never overwrites a concurrent change. It needs quota:read and quota:set.',
+    'A rate or allowance replaces the one with the same period, or is added. A rate without a burst keeps a custom burst.',
+    'It never overwrites a concurrent change, and needs quota:read and quota:set.',
     'A dry run does not check write permissions, the time zone, or conflicts with other quotas.',
   ],
   async run(call) {

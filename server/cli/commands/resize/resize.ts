@@ -7,7 +7,7 @@ import { formatAddress } from '../../../net/peers/index.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
-import { type ClusterBody, FORWARDED, FORWARDING_NOTE, memberPath, printMembers } from '../cluster.js'
+import { type ClusterBody, FORWARDED, memberPath, printMembers } from '../cluster.js'
 import { allSteps, keptVoters, type Member, nextSteps, peerOf, type ResizeGoal, type ResizeStep } from './plan.js'
 
 const RETRY_MS = 500
@@ -37,7 +37,7 @@ export const resize = command({
   flags: {
     'remove-only': { type: 'boolean', help: 'remove unlisted members, but add none' },
     'dry-run': { type: 'boolean', help: 'print the steps, and change nothing' },
-    yes: { type: 'boolean', help: 'do not ask before removing a voter' },
+    yes: { type: 'boolean', help: 'do not ask before removing a voter; it asks only on a terminal' },
     wait: {
       type: 'string',
       format: 'duration',
@@ -48,10 +48,8 @@ export const resize = command({
   },
   notes: [
     'Start new members with --bootstrap never and this list as --cluster. Stop removed members afterward.',
-    'It adds and promotes one member at a time, then removes the unlisted ones. Progress goes to standard error.',
-    'On a terminal, it first asks if it would remove a voter. Without one, it never asks.',
-    'If the command is interrupted or --wait expires (exit code 3), run it again to continue.',
-    FORWARDING_NOTE,
+    'It adds one member at a time, then removes the unlisted ones.',
+    'After an interrupt or a timeout (exit code 3), run it again to continue.',
   ],
   async run({ settings, operands: [list = ''], io }) {
     const voters = new Map(parseCluster(list).map(({ member, address }) => [member, formatAddress(address)]))

@@ -24,10 +24,10 @@ export const importCommand = command({
   notes: [
     'FILE, or - for standard input, has a header with the columns key, and plan or anchor. Other columns are ignored.',
     'An empty cell leaves a value unchanged, and (none) removes it. Keys that the file omits are unchanged.',
-    'One leading apostrophe is removed from each cell, so it reads what "quota assignments --csv" prints.',
+    'It removes one leading apostrophe from each cell, to read the output of "quota assignments --csv".',
     'The columns pending_plan and pending_at schedule a plan for the renewal, or assign it now if that time has passed.',
     'If any row is invalid, it changes nothing and exits 2. An interrupted import can be run again.',
-    'It needs quota:read and quota:assign. The file may have up to 256 MiB. A million rows need 1 GiB of memory.',
+    'It needs quota:read and quota:assign, and 1 GiB of memory for a million rows.',
   ],
   async run({ settings, operands: [name = '', path = ''], io }) {
     const { importFile } = await import('./import.js')
