@@ -24,8 +24,9 @@ function describe(entryPoints: readonly EntryPoint[]): string {
 export function differenceRegions(): Regions {
   const rows = Object.values(SUITES)
     .flatMap(({ differences }) => differences)
+    .filter(({ describedIn }) => describedIn === undefined)
     .map(({ situation, usually, entryPoints, instead }) => [situation, usually, describe(entryPoints), instead])
-  return { differences: table(['situation', 'usually', 'except in', 'there'], rows) }
+  return { differences: table(['situation', 'usual behavior', 'exception', 'its behavior'], rows) }
 }
 
 export function coverageRegions(): Regions {

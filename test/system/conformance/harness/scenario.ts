@@ -59,6 +59,8 @@ export interface Difference {
   readonly usually: string
   readonly entryPoints: readonly EntryPoint[]
   readonly instead: string
+  /** Set if this page of the manual describes the difference, so that the table of differences omits it. */
+  readonly describedIn?: string
   /** By the scenario's name, the fields of its expected result that these entry points replace. */
   readonly results: Readonly<Record<string, Result>>
 }

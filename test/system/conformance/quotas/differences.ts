@@ -17,7 +17,7 @@ const NO_BODIES = { bodies: {} }
 export const quotaDifferences: readonly Difference[] = [
   {
     situation: 'A take gets no decision in time',
-    usually: "Responds with 503, or passes if the quota's `whenUnavailable` is `allow`, and logs a warning",
+    usually: 'The request gets 503, or passes if the quota fails open. A warning is logged',
     entryPoints: CLIENTS,
     instead: 'The call throws, and logs nothing. It passes only if a member responds and applies `allow`',
     results: {
@@ -37,6 +37,7 @@ export const quotaDifferences: readonly Difference[] = [
     usually: 'It throws',
     entryPoints: ['node'],
     instead: 'It is admitted',
+    describedIn: 'docs/concepts/quotas.md',
     results: { 'rate: a wait ends in a restart, and the quota fails open': { sharedRate: 200 } },
   },
   {
@@ -59,13 +60,14 @@ export const quotaDifferences: readonly Difference[] = [
     usually: 'Each request waits for its timeout',
     entryPoints: PYTHON_ADAPTERS,
     instead: 'Most get 503 at once, which keeps workers free',
+    describedIn: 'docs/concepts/quotas.md',
     results: { 'rate: with whenUnavailable deny, requests arrive late in a freeze of all members': { waits: false } },
   },
   {
     situation: 'A limit that fails closed gets no decision',
-    usually: 'Responds with 503',
+    usually: 'The request gets 503',
     entryPoints: ['envoy'],
-    instead: 'Responds with 429 and `Leasehold-Error: NO_QUORUM`, because Envoy may admit a request after an error',
+    instead: 'It gets 429 and `Leasehold-Error: NO_QUORUM`, because Envoy may admit a request after an error',
     results: inEachFeature(['fails closed in a lost quorum'], (kinds) => ({ status: forEach(kinds, 429) })),
   },
   {
