@@ -44,7 +44,7 @@ for (const [first, second] of [
     await waitForSkip(other)
 
     await cluster.kill('n1')
-    await waitFor('the scheduler logs the outage', () => /LeaseholdError/.test(other.output()))
+    await waitFor('the scheduler logs the outage', () => /still trying/.test(other.output()))
     await cluster.serve('n1')
     await waitForSkip(other)
     t.same([countOf(runner, 'writing'), countOf(other, 'writing')], [1, 0], 'the job ran once')
