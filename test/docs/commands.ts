@@ -54,10 +54,8 @@ const SHARED_FLAGS: Readonly<Record<string, SharedFlags>> = {
   'recover postgres': serveFlags('postgresql'),
 }
 
-function flagUsage(name: string, flag: Flag): string {
-  if (flag.type === 'boolean') return `--${name}`
-  return `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}${flag.many ? '...' : ''}`
-}
+const flagUsage = (name: string, flag: Flag): string =>
+  flag.type === 'boolean' ? `--${name}` : `--${name} ${flag.choices?.join('|') ?? placeholder(flag)}`
 
 const withoutClientFlags = (flags: Flags): [string, Flag][] =>
   Object.entries(flags).filter(([, flag]) => !CLIENT_FLAGS.includes(flag))
@@ -124,7 +122,8 @@ const withCodeSpans = (text: string): string =>
 function flagRow(name: string, flag: Flag, variable: string | undefined): string[] {
   // A default that is computed at run time is already at the end of the help.
   const fixed = flag.default === undefined || flag.default === '' ? '' : ` (default: ${code(flag.default)})`
-  return [code(flagUsage(name, flag)) + (variable ? `<br>${variable}` : ''), withCodeSpans(flag.help) + fixed]
+  const meaning = withCodeSpans(flag.help) + (flag.many ? '; repeatable' : '') + fixed
+  return [code(flagUsage(name, flag)) + (variable ? `<br>${variable}` : ''), meaning]
 }
 
 /** Shows a flag's variable only if it does not follow from the flag's name. */

@@ -24,13 +24,13 @@ t.test('a synopsis has the required flags, before the nested command', async (t)
     takesCommand: true,
     flags: {
       token: { type: 'integer', help: '' },
-      mode: { type: 'string', choices: ['a', 'b'], many: true, help: '' },
+      mode: { type: 'string', choices: ['a', 'b'], help: '' },
       quiet: { type: 'boolean', help: '' },
     },
     required: ['token', 'mode'],
     run: async () => {},
   })
-  t.equal(synopsis(sample), 'leasehold try NAME --token N --mode a|b... -- CMD [ARG...]')
+  t.equal(synopsis(sample), 'leasehold try NAME --token N --mode a|b -- CMD [ARG...]')
 })
 
 t.test("a command's section has its notes, and each flag's description and default", async (t) => {
@@ -48,13 +48,13 @@ t.test("a command's section has its notes, and each flag's description and defau
   ])
 })
 
-t.test('a shared flag is only named, unless the command changes its description or default', async (t) => {
+t.test('a shared flag is only named, unless the command changes it', async (t) => {
   const count = { type: 'integer', default: 3, help: 'attempts' } as const
   const sample = command({
     name: 'try',
     summary: 'try a command',
     operands: [{ name: 'NAME' }],
-    flags: { a: count, b: { ...count, default: 4 }, c: { ...count, help: 'rounds' } },
+    flags: { a: count, b: { ...count, default: 4 }, c: { ...count, many: true } },
     run: async () => {},
   })
   const shared = { label: 'As elsewhere', flags: { a: count, b: count, c: count } }
@@ -62,7 +62,7 @@ t.test('a shared flag is only named, unless the command changes its description 
     '`leasehold try NAME`',
     'Try a command.',
     'As elsewhere: `--a`.',
-    '| flag | meaning |\n|---|---|\n| `--b N` | attempts (default: `4`) |\n| `--c N` | rounds (default: `3`) |',
+    '| flag | meaning |\n|---|---|\n| `--b N` | attempts (default: `4`) |\n| `--c N` | attempts; repeatable (default: `3`) |',
   ])
 })
 

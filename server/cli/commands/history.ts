@@ -42,7 +42,7 @@ export const history = command({
       type: 'string',
       many: true,
       value: 'TYPE',
-      help: `only ${TYPES}`,
+      help: `show only ${TYPES}`,
     },
     principal: { type: 'string', value: 'PRINCIPAL', help: 'only changes by this principal' },
     holder: {
@@ -81,7 +81,7 @@ export const history = command({
     'Exits 4 if changes are missing: beyond the default --limit, on this member, or trimmed after --since.',
     '--verify exits 1 if an event was altered, removed, inserted or reordered. To detect truncation or a complete rewrite,',
     'store the printed "last hash" elsewhere.',
-    'The chain does not cover the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
+    'The hash chain does not cover the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)

@@ -38,7 +38,7 @@ export const listLeases = command({
     ...pageFlags,
   },
   notes: [
-    'A holder such as web-1+2 is the oldest one, with two others. WAITED is the longest wait.',
+    'In HOLDER, web-1+2 means the oldest holder, web-1, and two others. WAITED is the longest wait.',
     'A "kept" lease stays held after a run, so that other callers skip the job or wait for a retry.',
   ],
   run({ settings, io }) {

@@ -79,9 +79,9 @@ export const run = command({
     }),
   notes: [
     'The command gets LEASEHOLD_TOKEN, LEASEHOLD_SLOT, LEASEHOLD_SLOTS, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL.',
+    'With --attempts, it also gets LEASEHOLD_ATTEMPT, which counts from 1.',
     'The lease is renewed while the command runs, signals are forwarded, and the cluster records the outcome.',
     "If renewals fail, the command's process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.",
-    'With --attempts, it also gets LEASEHOLD_ATTEMPT, which counts from 1.',
     '--at-least does not delay the exit, and raises a shorter --ttl unless --attempts is set.',
     'In an outage it keeps trying for the longer of --at-least and --wait-for-run, up to 5m.',
     'Processes that the command leaves running are killed after 2s. Start a service with setsid to keep it alive.',

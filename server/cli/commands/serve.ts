@@ -187,7 +187,7 @@ export const serve = command({
   ],
   notes: [
     'On SIGTERM or SIGINT, it finishes the requests in flight and exits 0 within 5 s.',
-    'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed.',
+    'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed that it is not ready.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
     '--dry-run reaches the running server with LEASEHOLD_URL, LEASEHOLD_CA and LEASEHOLD_CREDENTIAL_FILE.',
   ],

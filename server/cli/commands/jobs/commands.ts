@@ -31,7 +31,7 @@ const listJobs = command({
     ...pageFlags,
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor' },
   },
-  notes: ['Failing ones come first, then overdue and unowned ones. A holder such as web-1+2 runs it with two others.'],
+  notes: ['Failing ones come first, then overdue and unowned ones. In HOLDER, web-1+2 means web-1 and two others.'],
   run({ settings, io }) {
     const { status } = settings
     const isFiltered = Boolean(status ?? settings.prefix)

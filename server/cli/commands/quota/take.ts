@@ -54,7 +54,7 @@ export const take = command({
     }),
   notes: [
     'If the take is denied, it prints when to retry and exits 1. With --wait, that happens as soon as the tokens cannot arrive in time.',
-    'A retry never charges an allowance twice, and a take that fails with an unknown outcome refunds it.',
+    'A retry never charges an allowance twice. After an unknown outcome, the take is canceled, which refunds its allowances.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
