@@ -88,7 +88,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
             <Summary lease={withQueue(data, queue.data)} readAt={lease.requestedAt} spans={spans} nowMs={nowMs} />
             <Outcome poll={outcome} />
             <Slots lease={data} params={params} />
-            <div class="lease-queue">
+            <div class={data.holders.length > 1 ? 'lease-queue' : 'lease-queue side-by-side'}>
               <Holders lease={data} readAt={lease.requestedAt} spans={spans} params={params} />
               <Waiters lease={data} poll={queue} params={params} />
             </div>

@@ -39,39 +39,41 @@ export function Events({ feed: { events, altered, older }, params }: { feed: Fee
   const go = (to: number): void => setParams({ event: to < events.length ? events[to - 1]!.seq : null })
   return (
     <Card title="Events" note={`newest first${older === null ? '' : '; older ones are not loaded'}`}>
-      <Table
-        label="Events"
-        rows={events.slice(start, end).reverse()}
-        rowKey={({ seq }) => seq}
-        columns={[
-          { title: 'Time', cell: ({ at }) => <Time at={at} precise /> },
-          {
-            title: 'Event',
-            cell: (event) => (
-              <>
-                <span class={`badge ${classOf(event)}`}>{labelOf(event)}</span>{' '}
-                {altered.includes(event.seq) && <Badge tone="bad">wrong hash</Badge>}
-              </>
-            ),
-          },
-          {
-            title: 'Holder',
-            cell: ({ holder }) => (
-              <div class="lease-event-holder">
-                <Text>{holder}</Text>
-              </div>
-            ),
-          },
-          { title: 'Token', kind: 'number', cell: ({ token }) => token },
-          { title: 'Cause', cell: describeCause },
-          events.some(({ outcome }) => outcome !== undefined) && {
-            title: 'Outcome',
-            cell: (event) => <EventOutcome event={event} />,
-          },
-          { title: 'Principal', cell: ({ principal }) => <Text>{principal}</Text> },
-          { title: 'Sequence', kind: 'number', cell: ({ seq }) => seq },
-        ]}
-      />
+      <div class="lease-events">
+        <Table
+          label="Events"
+          rows={events.slice(start, end).reverse()}
+          rowKey={({ seq }) => seq}
+          columns={[
+            { title: 'Time', cell: ({ at }) => <Time at={at} precise /> },
+            {
+              title: 'Event',
+              cell: (event) => (
+                <>
+                  <span class={`badge ${classOf(event)}`}>{labelOf(event)}</span>{' '}
+                  {altered.includes(event.seq) && <Badge tone="bad">wrong hash</Badge>}
+                </>
+              ),
+            },
+            {
+              title: 'Holder',
+              cell: ({ holder }) => (
+                <div class="lease-event-holder">
+                  <Text>{holder}</Text>
+                </div>
+              ),
+            },
+            { title: 'Token', kind: 'number', cell: ({ token }) => token },
+            { title: 'Cause', cell: describeCause },
+            events.some(({ outcome }) => outcome !== undefined) && {
+              title: 'Outcome',
+              cell: (event) => <EventOutcome event={event} />,
+            },
+            { title: 'Principal', cell: ({ principal }) => <Text>{principal}</Text> },
+            { title: 'Sequence', kind: 'number', cell: ({ seq }) => seq },
+          ]}
+        />
+      </div>
       {events.length > PAGE_SIZE && (
         <div class="pager lease-pager">
           <span class="muted">

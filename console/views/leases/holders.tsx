@@ -63,7 +63,8 @@ export function Holders({
               </>
             ),
           },
-          { title: 'Token', kind: 'number', cell: ({ token }) => token },
+          // The page's summary has the token of a sole holder.
+          holders.length > 1 && { title: 'Token', kind: 'number', cell: ({ token }) => token },
           holders.some(({ slots }) => slots > 1) && { title: 'Slot', kind: 'number', cell: ({ slot }) => slot },
           holders.length > 1 && { title: 'State', cell: (holder) => <StateBadge state={shownStateOf(holder)} /> },
           { title: 'Since', cell: since },

@@ -2,7 +2,7 @@
 import type { Body } from '@leasehold/server/bodies'
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { painted } from '../browser.js'
+import { checkFit } from '../fit.js'
 import { type ConsoleFixture, DESKTOP, PHONE, pollNow } from '../fixture.js'
 import { saveBothWidths } from '../screenshots.js'
 
@@ -13,20 +13,11 @@ const NOON_ZONE = `Etc/GMT${(new Date().getUTCHours() - 12).toLocaleString('en-U
 const keyPage = (name: string, key: string): string => `#/quotas?${new URLSearchParams({ name, view: 'key', key })}`
 const toast = (page: Page): Promise<string> => page.locator('.toast').innerText()
 
-/** The cells, dialogs and titles whose content is wider than they are, and the labels that overlap their value. */
-const OVERFLOWING = `[...document.querySelectorAll('td, dialog, h1')].filter((box) => {
-  const label = getComputedStyle(box, '::before')
-  return box.scrollWidth > box.clientWidth + 1 || parseFloat(label.width) > parseFloat(getComputedStyle(box).paddingLeft)
-}).map((box) => box.textContent)`
-
-async function checkFit(t: Test, page: Page, view: string): Promise<void> {
-  for (const size of [PHONE, DESKTOP]) {
-    await page.setViewportSize(size)
-    await painted(page)
-    t.strictSame(await page.evaluate(OVERFLOWING), [], `a long key fits ${view} at ${size.width} px`)
-  }
-  await saveBothWidths(page, view)
-}
+/** Afterward, only an action refreshes the key's history. */
+const STOP_SLOW_POLLS = `{
+  const set = setTimeout
+  window.setTimeout = (run, ms) => (ms >= 15_000 ? 0 : set(run, ms))
+}`
 
 async function open(page: Page, label: string, key: string): Promise<void> {
   await page.getByRole('button', { name: `${label} ${key}` }).click()
@@ -52,9 +43,17 @@ export async function deniedCustomer(t: Test, fixture: ConsoleFixture): Promise<
   const scope = dialog.getByRole('combobox', { name: 'For' })
   await page.getByText('Takes are denied: its rate per 30d and its allowance for today are used up.').waitFor()
   await page.getByRole('region', { name: 'This month' }).waitFor()
-  t.equal(await page.locator('main h2').first().innerText(), 'Today', 'the exhausted window comes first')
+  for (const size of [PHONE, DESKTOP]) {
+    await page.setViewportSize(size)
+    const notice = await page.getByText('Takes are denied:', { exact: true }).boundingBox()
+    const today = await page.getByRole('region', { name: 'Today' }).boundingBox()
+    const month = await page.getByRole('region', { name: 'This month' }).boundingBox()
+    t.ok(notice!.y < today!.y && today!.y < month!.y, `what is exhausted comes first at ${size.width} px`)
+    t.ok(today!.y + today!.height < size.height, 'without scrolling')
+  }
   await checkFit(t, page, 'denied-key')
 
+  await page.evaluate(STOP_SLOW_POLLS)
   await open(page, 'Grant', LONG)
   t.equal(await scope.inputValue(), 'day')
   await dialog.getByLabel('Tokens').fill('-50')

@@ -9,6 +9,7 @@ import { loadConsoleAssets } from '#server/member/console-assets.js'
 import { serve } from '../../support/member.js'
 import { HANG_MS, waitFor } from '../../support/until.js'
 import { painted } from '../browser.js'
+import { checkFit } from '../fit.js'
 import { type ConsoleFixture, DISPLAY_NAME, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
@@ -37,6 +38,7 @@ export async function credentials(t: Test, fixture: ConsoleFixture): Promise<voi
   await signIn(page, 'a-wrong-key-of-a-plausible-length-0123456789')
   await page.getByRole('alert').filter({ hasNotText: 'Paste it again' }).waitFor()
   await fixture.audit(t, page)
+  await checkFit(t, page, 'sign-in')
 
   await signIn(page, `Bearer ${jwt} `)
   await page.getByRole('banner').getByText('jwt:dana').waitFor()

@@ -3,8 +3,10 @@ import { workersNameOf } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import type { Locator, Page } from 'playwright-core'
 import { containing, type Test } from '#tap'
+import { leasehold } from '../../support/process.js'
 import { waitFor } from '../../support/until.js'
 import { painted } from '../browser.js'
+import { checkFit } from '../fit.js'
 import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow, WRITES_AT_ONCE } from '../fixture.js'
 import { saveScreenshots } from '../screenshots.js'
 
@@ -50,6 +52,13 @@ class Work {
 
   async runJob(name: string, report: object, more: object = {}): Promise<void> {
     await this.send(name, 'release', await this.start(name, 'job', more), report)
+  }
+
+  /** Returns the exit code of `leasehold run`. */
+  async runCommand(name: string, command: string): Promise<number | null> {
+    this.#names.add(name)
+    const env = { LEASEHOLD_URL: this.#fixture.url, LEASEHOLD_CREDENTIAL: this.#fixture.adminKey }
+    return (await leasehold(['run', name, '--', command], env)).code
   }
 
   until(name: string, condition: 'failing' | 'overdue' | 'workersFailing'): Promise<unknown> {
@@ -106,6 +115,23 @@ export async function jobList(t: Test, fixture: ConsoleFixture): Promise<void> {
   await fixture.open('#/jobs', { role: [{ prefix: 'nothing/', verbs: ['lease:read'] }] })
   await page.getByText('No outcomes are recorded').waitFor()
   t.match(await page.locator('.empty').innerText(), /runOnce, lead, partitions or leasehold run/)
+}
+
+export async function jobFailures(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const work = new Work(t, fixture)
+  await work.runJob('broken/a-missing', SUCCESS)
+  t.equal(await work.runCommand('broken/a-missing', 'no-such-command-here'), 127)
+  t.equal(await work.runCommand('broken/b-not-executable', import.meta.filename), 126)
+  await work.runJob('broken/c-moved', failure('TypeError'), { holder: 'host-1' })
+  await work.runJob('broken/c-moved', SUCCESS, { holder: 'host-2' })
+
+  const page = await fixture.open('#/jobs?prefix=broken/')
+  await page.getByRole('link', { name: 'broken/c-moved' }).waitFor()
+  t.strictSame(await texts(page, '.job-list .badge'), ['Failing', 'Failing', 'OK'])
+  const errors = await texts(page, 'td[data-label="Last error"]')
+  t.match(errors, [/^command not found/, /^command not executable/, /^TypeError.* on host-1$/])
+  t.equal((await texts(page, 'td[data-label="Run by"]'))[2], 'Last: host-2', 'the error is of an earlier run')
+  await checkFit(t, page, 'job-failures')
 }
 
 export async function jobPaging(t: Test, fixture: ConsoleFixture): Promise<void> {

@@ -8,6 +8,7 @@ import type { Test } from 'tap'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { RawSession } from '../../support/system/wire/session.js'
 import { HANG_MS } from '../../support/until.js'
+import { checkFit } from '../fit.js'
 import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
 import { saveScreenshots } from '../screenshots.js'
 
@@ -66,6 +67,7 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
   await page.locator('.span-held.span').waitFor()
   t.equal(await page.locator('.lease-meta').textContent(), HOSTILE.replace('\u202e', '\\u202e'), 'metadata stays text')
   t.equal(await page.getByRole('button', { name: 'Revoke' }).count(), 0, 'a read-only role cannot revoke')
+  await page.getByText('To revoke a grant, you need lease:operate.').waitFor()
   await fixture.audit(t, page)
   await page.goto(`${fixture.url}/console/${detail(HOSTILE)}`)
   await page.getByText('No lease can have this name').waitFor()
@@ -114,6 +116,8 @@ export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<voi
   for (const kind of ['released', 'expired', 'delay', 'transferred'])
     t.equal(await page.locator(`.span.span-${kind}`).count(), 1, kind)
   t.notMatch((await column(page, 'Events', 'Event')).join(), /quota/, 'a quota of the same name is left out')
+  await page.getByText(`Token ${await offer}`, { exact: true }).waitFor()
+  await checkFit(t, page, 'lease')
   await fixture.audit(t, page)
 
   const details = page.locator('.timeline-details')
@@ -151,7 +155,8 @@ export async function leaseSlots(t: Test, fixture: ConsoleFixture): Promise<void
   await card(page, 'Slots').getByText('Free: 3 of 8 (slots 5-7). Holders ask for 8 to 9 slots').waitFor()
   t.strictSame(await column(page, 'Slots by holder', 'Count'), ['3', '2'])
   t.strictSame(await page.locator('.lease-ranges > span').allInnerTexts(), ['0-1, 3', '2', 'Lock-delay 4'])
-  await saveScreenshots(page, 'slots')
+  await card(page, 'Events').waitFor()
+  await checkFit(t, page, 'slots')
   await fixture.audit(t, page)
 }
 

@@ -55,6 +55,7 @@ export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<vo
   // Toggle buttons only choose what a panel shows.
   const actions = page.getByRole('main').getByRole('button').and(page.locator(':not([aria-pressed])'))
   t.equal(await actions.count(), 0, 'a read-only role has no action')
+  await page.getByText('To transfer leadership, you need cluster:operate.').waitFor()
 
   for (const name of ['team%2Fjob', 'secret'])
     await fixture.api('PUT', `leases/overview%2F${name}`, { holder: 'host-1', ttlMs: 600_000 })

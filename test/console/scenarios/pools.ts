@@ -106,6 +106,7 @@ export async function isolatedPool(t: Test, fixture: ConsoleFixture): Promise<vo
   const affected = page.getByRole('list', { name: 'Affected tenants' }).getByRole('listitem')
   t.match(await affected.allTextContents(), [/loses 2 of 2/, /loses 1 of 2/, /loses 1 of 2/])
   t.equal(await page.getByRole('button', { name: /cordon/i }).count(), 0, 'a read-only role has no actions')
+  await page.getByText('To cordon a worker, you need pool:set.').waitFor()
   await affected.getByRole('button', { name: SHOWN }).click()
   await page.getByText('The cluster assigned and stores this shard').waitFor()
   t.equal(await page.getByLabel('Tenant ID').inputValue(), HOSTILE)

@@ -71,8 +71,7 @@ function Left({ plan, balance, granted }: NonNullable<Props['under']> & { grante
   if (balance === null) return <Figure label="Left" value="No limit" note={<Under plan={plan} />} />
   const note = (
     <>
-      <Under plan={plan} />, of {formatNumber(balance.limit - granted)}
-      {granted > 0 && ' + granted'}
+      <Under plan={plan} />, which allows {formatNumber(balance.limit - granted)}
     </>
   )
   return <Figure label="Left" value={balance.left} note={note} />
