@@ -51,3 +51,8 @@ export interface Postgres extends Omit<ExternalStore, 'watch'> {
   /** This end's IP address of a connection to the server, or null for a Unix socket. Rejects with ExternalStoreError. */
   localAddress(): Promise<string | null>
 }
+
+/** What to do if a server is not the one that holds the cluster. An ordinary failover first appears that way too. */
+export const FOREIGN_POSTGRES_HELP =
+  'after a failover, members normally resume by themselves. If "leasehold status" shows that they do not, check --postgres, ' +
+  'or after a restore or a major upgrade, run "leasehold recover postgres"'

@@ -1,7 +1,7 @@
 /** Installs from a git URL and from tarballs with each package manager, and checks that server and client work. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from '#tap'
+import t, { type Test } from '#tap'
 import { stepsOfPage } from '../docs/tour/pages.js'
 import { EtcdCluster, etcdMissing } from '../support/system/etcd-cluster.js'
 import { assertInstallWorks, compiledRepository, emptyFolder, pack, run, serve, serveWith, tools } from './fixture.js'
@@ -12,6 +12,15 @@ const leasehold = await pack(source)
 const managers = await tools('pnpm@12.31.0', 'yarn@1.22.22')
 const runtimes = await tools('bun@1.5.0', 'deno@2.9.6')
 
+/** Runs the README's example against a new server, and compares its output, apart from the fencing token. */
+async function assertExampleRuns(t: Test, folder: string, url: string, runtime: readonly string[]): Promise<void> {
+  const textOf = (wanted: string): string => stepsOfPage('README.md').find(({ kind }) => kind === wanted)!.text
+  const masked = (output: string): string => output.replace(/token \d{16}\n/, 'token N\n')
+  writeFileSync(join(folder, 'example.mjs'), textOf('file'))
+  const output = await run(folder, 'env', `LEASEHOLD_URL=${url}`, ...runtime, 'example.mjs')
+  t.equal(masked(output), masked(`${textOf('output')}\n`))
+}
+
 for (const [what, wanted] of [
   ['a git URL', `git+file://${source}`],
   ['a tarball', leasehold],
@@ -21,6 +30,7 @@ for (const [what, wanted] of [
     await run(folder, 'npm', 'install', wanted)
     const server = await serve(t, folder, 'npx', 'leasehold')
     t.equal((await fetch(`${server.url}/console/main.js`)).status, 200, 'it serves the console')
+    await assertExampleRuns(t, folder, server.url, ['node'])
     await assertInstallWorks(t, folder, 'leasehold', server)
   })
 
@@ -60,8 +70,6 @@ for (const [runtime, ...flags] of [
     const folder = emptyFolder()
     await run(folder, 'npm', 'install', leasehold)
     const server = await serve(t, folder, join(folder, 'node_modules', '.bin', 'leasehold'))
-    const textOf = (wanted: string): string => stepsOfPage('README.md').find(({ kind }) => kind === wanted)!.text
-    writeFileSync(join(folder, 'example.mjs'), textOf('file').replace('http://127.0.0.1:7420', server.url))
-    t.equal(await run(folder, runtimes.bin(runtime), ...flags, 'example.mjs'), `${textOf('output')}\n`)
+    await assertExampleRuns(t, folder, server.url, [runtimes.bin(runtime), ...flags])
     t.equal(await server.end(), 0)
   })

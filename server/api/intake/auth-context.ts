@@ -16,7 +16,9 @@ export interface Authentication {
   readonly invalidReason?: () => string | null
 }
 
-const NO_CREDENTIAL = 'access is on: present an API key, a JWT or a client certificate'
+const NO_CREDENTIAL =
+  'authentication is enabled: send an API key, a JWT or a client certificate. ' +
+  'A client library ignores LEASEHOLD_CREDENTIAL and LEASEHOLD_CREDENTIAL_FILE if it is given endpoints'
 
 export const noCredentialError = (): ProtocolError =>
   new ProtocolError('UNAUTHENTICATED', NO_CREDENTIAL, { missing: 'credential' })

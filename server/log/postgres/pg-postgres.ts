@@ -5,6 +5,7 @@
 import { randomInt } from 'node:crypto'
 import {
   ExternalStoreError,
+  FOREIGN_POSTGRES_HELP,
   ForeignStoreError,
   type Postgres,
   type PostgresFacts,
@@ -182,7 +183,7 @@ export class PgPostgres implements Postgres {
     if (pinned === null || storeId === pinned) return
     throw new ForeignStoreError(
       this.endpoint,
-      `PostgreSQL at ${this.endpoint} has the store id ${storeId} instead of ${pinned}: check --postgres. After a restore or a major upgrade, run "leasehold recover postgres"`,
+      `PostgreSQL at ${this.endpoint} has the store id ${storeId} instead of ${pinned}: ${FOREIGN_POSTGRES_HELP}`,
     )
   }
 

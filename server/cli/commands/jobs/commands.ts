@@ -57,6 +57,7 @@ const getJob = command({
   flags: clientFlags,
   notes: [
     `Lists the last ${LIMITS.recentRunsMax} runs or terms, or a row for each partition or slot. A "stopped" run ended without an outcome.`,
+    'Exits 0 whatever the status, so a script must read "status" and "lastSuccess" from --json.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const response = await connect(settings, io).request<Body<'Job'>>({ method: 'GET', path: jobPath(name) })

@@ -100,6 +100,8 @@ export const usage = command({
     await printReport(pages, inspect, format, io, csv)
 
     if (counted === null) warn(`${name} was deleted or is no longer per-key; this is the usage that it kept, in UTC`)
+    if (since !== undefined && !hasRows && !json && !csv)
+      io.out('No window with usage has ended since then. Omit --since for the running ones.\n')
     if (mixesPlans) warn('some rows include usage under another plan than theirs; --details has a row for each plan')
   },
 })

@@ -1,5 +1,5 @@
 /** How the engine's messages name PostgreSQL. */
-import { parsePostgresId } from '../../../ports/index.js'
+import { FOREIGN_POSTGRES_HELP, parsePostgresId } from '../../../ports/index.js'
 import { FENCED, type StoreWording } from '../../external/index.js'
 
 function describeMove(fromId: string, toId: string): string {
@@ -19,7 +19,7 @@ export const postgresWording = (schema: string): StoreWording => ({
   where: `in the schema ${schema}`,
   emptyPlace: 'drop its schema',
   silenceCauses: 'it is slow or unreachable, or its commits wait for a synchronous standby',
-  foreignHelp: 'check --postgres. After a restore or a major upgrade, run "leasehold recover postgres"',
+  foreignHelp: FOREIGN_POSTGRES_HELP,
   resumeHelp:
     'stop the old primary and every member that uses it, and run "leasehold recover postgres --accept-loss --wait DURATION"',
   moveHelp: 'Stop the old primary, and run "leasehold recover postgres"',
