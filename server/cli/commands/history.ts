@@ -35,9 +35,9 @@ export const history = command({
     since: {
       type: 'string',
       format: 'moment',
-      help: 'start at this time, such as 1h (ago), 03:00, "2026-11-22 18:18", "Nov 22, 18:18:05 UTC" or 2026-11-22T18:18:05+05:30',
+      help: 'start at this time, such as 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18", "Nov 22, 18:18:05 UTC" or 2026-11-22T18:18:05+05:30',
     },
-    until: { type: 'string', format: 'moment', help: 'end before this time' },
+    until: { type: 'string', format: 'moment', help: 'end before this time, written like --since' },
     type: {
       type: 'string',
       many: true,
@@ -79,8 +79,8 @@ export const history = command({
     '--json prints one page, in the form of the HTTP API. With --all, --tail, --type, --principal, --holder, --since or',
     '--until, it prints one change per line.',
     'Exits 4 if changes are missing: beyond the default --limit, on this member, or trimmed after --since.',
-    '--verify exits 1 if an event was altered, removed, inserted or reordered. To detect truncation or a complete rewrite,',
-    'store the printed "last hash" elsewhere.',
+    '--verify exits 1 if an event was altered, removed, inserted or reordered, or is missing on this member. To detect',
+    'truncation or a complete rewrite, store the printed "last hash" elsewhere.',
     'The hash chain does not cover the details of resets, grants, plans, anchors and deletes, or the outcomes of work.',
   ],
   async run({ settings, operands: [name = ''], io }) {

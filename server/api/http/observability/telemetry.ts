@@ -369,7 +369,7 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
   })
   const poolWorkers = new Gauge({
     name: 'leasehold_pool_workers',
-    help: 'Workers in a pool; pool="(other)" sums the unnamed pools',
+    help: 'Workers in a pool; pool="(other)" sums the pools that have no series of their own',
     labelNames: ['pool', 'state'],
     registers,
   })

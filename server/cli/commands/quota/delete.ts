@@ -30,7 +30,7 @@ export const remove = command({
   validate: (settings) =>
     settings['erase-usage'] && settings['keep-usage'] ? ['--erase-usage and --keep-usage cannot be combined'] : [],
   notes: [
-    'They stay readable until their windows expire, and apply again if the quota returns by then.',
+    'The usage, plans and anchors stay readable until their windows expire, and apply again if the quota returns by then.',
     'The total that --erase-usage prints needs quota:read, and can miss concurrent takes.',
     'A dry run does not check write permissions, or whether another quota uses this one.',
   ],

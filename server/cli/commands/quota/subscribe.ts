@@ -29,7 +29,7 @@ export const subscribe = command({
     (plan === undefined) === !noPlan ? ['give either --plan or --no-plan'] : [],
   notes: [
     'The ended month stays in "quota usage". The command needs quota:assign.',
-    'A repeat changes nothing. To start the same plan again within its first month, pass a new --idempotency-key.',
+    'Subscribing again to the same plan within its first month changes nothing, unless you pass a new --idempotency-key.',
   ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const { plan = null, 'idempotency-key': id } = settings

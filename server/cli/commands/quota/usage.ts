@@ -69,7 +69,7 @@ export const usage = command({
     'USED counts toward the allowance, and includes RESERVED, the unsettled estimates. CLEARED is what resets removed from USED.',
     'BILLABLE excludes unsettled estimates, and includes cleared tokens.',
     "If plans have different prices, bill from --details or --json. With --details, GRANTED is in a window's last row.",
-    'A deleted quota is listed in UTC, and a DATE without a zone then means the earliest such time in any zone.',
+    'A deleted quota has no time zone, so it is listed in UTC. Give --since a zone, or the report can start up to 14 hours early.',
     'CSV is RFC 4180, in UTF-8 with a byte order mark. A key or plan that a spreadsheet would change or execute, that',
     "has a control character, or that starts with ', gets a leading '. To recover the exact text, remove one leading '.",
     'It fails if a window that had usage has been dropped, or if the quota counts no usage.',
