@@ -5,7 +5,7 @@ import { describe } from './validate/text.js'
 /** What a client may branch on besides the code, so that it need not read the message. Sent in a problem document. */
 export interface ProblemFacts {
   readonly unreadyCause?: string
-  readonly missing?: 'credential' | 'permission' | 'webSocketUpgrade'
+  readonly missing?: 'allowance' | 'credential' | 'permission' | 'webSocketUpgrade'
   readonly header?: 'Idempotency-Key' | 'Leasehold-Sequence'
   /** The earliest start for which a usage report or the history is complete, in ISO 8601. */
   readonly completeSince?: string

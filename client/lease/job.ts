@@ -168,7 +168,7 @@ export class JobLoop<T> {
 
 /** The warning for a caller that skips a job whose run has failed. `option` is what that caller would set. */
 export const describeSkip = (name: string, failure: Pick<JobHeld, 'holder' | 'error'>, option: string): string =>
-  `skipped ${name}, whose run failed on ${failure.holder} with ${failure.error}; set ${option} to repeat a failed run`
+  `skipped ${name}, whose run failed on ${failure.holder} with ${failure.error}; set ${option} to repeat a failed run, or revoke the lease to run it now`
 
 /** The process may exit next, and without its release the run would count as a crash. Never rejects. */
 async function waitForReport({ timeoutMs }: JobDeps, grant: Grant): Promise<void> {

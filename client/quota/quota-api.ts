@@ -148,7 +148,13 @@ export class QuotaApi {
     const fields = checkSpec(input)
     return sendRequest(this.#deps, callOptions, {
       operation: QUOTA_OPS.quotaSet,
-      args: { name, ...fields, ifVersion: conditionOf(options), ...(input.plans === undefined && { keepPlans: true }) },
+      args: {
+        name,
+        ...fields,
+        ifVersion: conditionOf(options),
+        ...(input.plans === undefined && { keepPlans: true }),
+        perKeyOmitted: input.perKey === undefined,
+      },
       ok: ({ version }) => version,
     })
   }

@@ -263,6 +263,12 @@ export const QUOTA_OPS = {
           format: ALLOWANCE_FORMAT,
           absent: false,
         }),
+        /** Never logged. */
+        perKeyOmitted: tagged(flag('The caller omitted perKey, and must not make a per-key quota shared'), {
+          tag: 3,
+          format: ALLOWANCE_FORMAT,
+          absent: false,
+        }),
       },
       growth: 'disk',
     },

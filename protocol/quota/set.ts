@@ -22,6 +22,7 @@ export interface GivenSet {
   /** The caller omitted `plans`. */
   readonly keepPlans?: boolean | undefined
   readonly ratesOmitted?: boolean | undefined
+  readonly perKeyOmitted?: boolean | undefined
   readonly ifVersion?: number | undefined
 }
 
@@ -85,6 +86,7 @@ export function checkSet(set: GivenSet, stored: StoredQuota): QuotaSpec {
   // The sender of a conditional set has read what it replaces.
   else if (set.ifVersion === undefined)
     conflict ??=
+      droppedPerKeyConflict(set, before) ??
       droppedPlansConflict(set, before, stored) ??
       droppedMonthConflict(set, before, after, stored) ??
       droppedRatesConflict(set, before)
@@ -94,6 +96,16 @@ export function checkSet(set: GivenSet, stored: StoredQuota): QuotaSpec {
     if (isNew && allowances === undefined && after.allowances !== undefined) throw uncappedPlanError(plan)
   }
   return after
+}
+
+/** Naming a parent states the change, and so does removing allowances or plans, which `perKeyConflict` requires. */
+function droppedPerKeyConflict({ name, spec, perKeyOmitted }: GivenSet, before: QuotaSpec): string | null {
+  const isStated = !perKeyOmitted || spec.parent !== null || before.allowances !== undefined || hasPlans(before)
+  if (isStated || !before.perKey) return null
+  return (
+    `${name} is per-key, and without perKey every take with a key would fail: set perKey to true, ` +
+    'or to make the quota shared, set it to false'
+  )
 }
 
 /** `plans: {}` states a removal. A list of other plans does not: it may be meant to add one. */

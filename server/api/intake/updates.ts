@@ -102,7 +102,7 @@ export class Updates {
     return null
   }
 
-  async #set({ ratesOmitted, ...set }: QuotaSet, attempt: UpdateAttempt): Promise<Reply | null> {
+  async #set({ ratesOmitted, perKeyOmitted, ...set }: QuotaSet, attempt: UpdateAttempt): Promise<Reply | null> {
     const { name, principal, request } = set
     const digest = digestOfSet(set)
     // The record of a merged set has the merged spec's digest. So its key has the request's, which no caller's key can
@@ -118,7 +118,7 @@ export class Updates {
       const version = state.quota(name)?.version ?? 0
       const conflict = versionConflict('quota', version, set)
       if (conflict !== null) return conflict
-      const { plans } = checkSet({ ...set, ratesOmitted }, storedQuota(state, name))
+      const { plans } = checkSet({ ...set, ratesOmitted, perKeyOmitted }, storedQuota(state, name))
       const { keepPlans, ...rest } = set
       if (!keepPlans || state.format >= KEPT_PLANS_FORMAT) return this.#submit(set, attempt)
       const merged = { ...rest, spec: { ...set.spec, plans }, ifVersion: version, request: mergedToken }

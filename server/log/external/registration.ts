@@ -157,7 +157,7 @@ export class Registration {
     if (recoveryOf(current.cluster) !== recoveryOf(control.cluster)) return current
     if (!contested || !sameBytes(registered, holder.stored) || current.values.has(challengeKey)) return current
     throw new ExternalClusterError(
-      `a member named ${this.#name} is already running at ${holder.address}: give each member its own --name`,
+      `a member named ${this.#name} is already running at ${holder.address}: give each member its own --name. If this one is new, also empty its directory`,
     )
   }
 

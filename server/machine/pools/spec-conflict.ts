@@ -15,6 +15,8 @@ export interface PoolContents {
 export const metaFits = (meta: string | null, { metaBytesMax }: PoolSpec): boolean =>
   utf8Bytes(meta ?? '') <= metaBytesMax
 
+const RAISE = ': raise it. A set resets the settings that it omits, and an update keeps them'
+
 /** Explains why the contents do not fit the new spec, or returns null if they do. */
 export function findSpecConflict(
   name: string,
@@ -25,11 +27,11 @@ export function findSpecConflict(
   const { published, present, hasWorkers, sizedTenants: sized, tenants } = contents
   // Replacements that wait for an entry may exceed the present workersMax.
   if (published.length > spec.workersMax && spec.workersMax < oldSpec.workersMax)
-    return `${name} has ${published.length} workers, and workersMax is ${spec.workersMax}`
+    return `${name} has ${published.length} workers, and workersMax is ${spec.workersMax}${RAISE}`
   const long = published.find(({ id }) => id.length > spec.workerBytesMax)
-  if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
+  if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}${RAISE}`
   const large = present.find(({ meta }) => !metaFits(meta, spec))
-  if (large !== undefined) return `the meta of ${large.id} is longer than metaBytesMax, ${spec.metaBytesMax}`
+  if (large !== undefined) return `the meta of ${large.id} is longer than metaBytesMax, ${spec.metaBytesMax}${RAISE}`
   if (sized > spec.sizedTenantsMax)
     return `${sized} tenants have a stored shard size, and sizedTenantsMax is ${spec.sizedTenantsMax}: remove some first`
   if (oldSpec.class !== spec.class && hasWorkers) return `${name} has workers, so its class cannot change`

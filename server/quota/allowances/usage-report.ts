@@ -7,7 +7,9 @@ import {
   type AssignmentsQuery,
   invalidArgument,
   LIMITS,
+  type Period,
   ProtocolError,
+  periodsOf,
   type UsageQuery,
 } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
@@ -54,12 +56,21 @@ export function listUsage(replica: Replica, log: UsageLog, { name, ...query }: U
   const ids = state.listedWindows(name, { ...query, atMs })
   if (cursor !== null && ids.filter((id) => id <= cursor.lastWindow).length < cursor.windows)
     throw new ProtocolError('CURSOR_COMPACTED', DROPPED)
+  if (ids.length === 0 && query.endedSinceMs !== undefined && query.per !== null) checkCounted(replica, name, query.per)
   const { usage, next } = state.listUsage(name, { ...query, after, atMs })
   return {
     usage,
     next:
       next === null ? null : `${atMs}.${Math.max(0, ...ids)}.${ids.length}.${Buffer.from(next).toString('base64url')}`,
   }
+}
+
+/** An empty report of a period that is not counted would read as nothing to bill. */
+function checkCounted({ state }: Replica, name: string, per: Period): void {
+  const spec = state.quotaSpec(name)
+  if (!spec?.perKey || periodsOf(spec).includes(per)) return
+  const detail = `${name} has no allowance per ${per}, so that usage is not counted: add one, or ask for another period`
+  throw new ProtocolError('INVALID_ARGUMENT', detail, { missing: 'allowance' })
 }
 
 function checkComplete({ state }: Replica, name: string, query: Omit<UsageQuery, 'name'> & Pick<Cursor, 'atMs'>): void {

@@ -92,6 +92,14 @@ claim('a quota that becomes shared can be listed only if its keys have records',
   t.strictSame(await amounts(), { own: [5, 5, 0, 0] })
 })
 
+claim('a set makes a per-key quota shared only if it states that', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('q', { rates: '5/m', perKey: true }))
+  t.match(await failure(cluster.until(client.setQuota('q', { rates: '5/m' }))), { code: 'QUOTA_CONFLICT' })
+  await cluster.until(client.setQuota('q', { rates: '5/m', perKey: false }))
+  t.match(await cluster.until(client.getQuota('q')), { perKey: false })
+})
+
 claim('a report that lacks a dropped window fails, with the date from which it is complete', async (t, cluster) => {
   const { client } = await setUp(cluster)
   for (const date of ['2026-01-15', '2026-02-15']) {

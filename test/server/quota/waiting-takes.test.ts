@@ -100,7 +100,7 @@ scenario('a change of the quota applies to the takes that wait', [1, 0.1, 10], a
     ['INVALID_ARGUMENT', () => fleet.admin.setQuota('r', { ...slow, perKey: true })],
     ['QUOTA_NOT_FOUND', () => fleet.admin.deleteQuota('r')],
   ] as const) {
-    await fleet.until(fleet.admin.setQuota('r', { ...slow, initial: 0 }))
+    await fleet.until(fleet.admin.setQuota('r', { ...slow, perKey: false, initial: 0 }))
     const take = start({ cost: 5 }, 'r')
     await fleet.run(100)
     await fleet.until<unknown>(change())

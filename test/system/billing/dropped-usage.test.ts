@@ -55,3 +55,15 @@ t.test('a deleted quota is not found only if none of the usage that was asked fo
   await cluster.until(client.deleteQuota('api', { keepUsage: false }))
   await t.rejects(list({ endedSince: START }), { code: 'QUOTA_NOT_FOUND' })
 })
+
+t.test('a report of ended windows fails if their period is not counted, unless some are kept', async (t) => {
+  const { cluster, client, list } = await start(t)
+  await t.rejects(list({ endedSince: START, per: 'day' }), {
+    code: 'INVALID_ARGUMENT',
+    message: /no allowance per day/,
+  })
+  t.same((await list({ endedSince: AFTER_JANUARY, per: 'month' })).usage, [], 'a counted period can be empty')
+  await cluster.until(client.updateQuota('api', { rates: '1/s', removeAllowances: ['month'] }))
+  t.equal((await list({ endedSince: START, per: 'month' })).usage.length, 2)
+  await t.rejects(list({ endedSince: AFTER_JANUARY, per: 'month' }), { message: /no allowance per month/ })
+})

@@ -83,6 +83,7 @@ function writeRoutes(app: App, context: Context): void {
         ifVersion,
         keepPlans,
         ratesOmitted: omitsRates(request.body),
+        perKeyOmitted: request.body.perKey === undefined,
       }
       return execute(context, request, reply, OPERATIONS.quotaSet, values)
     },

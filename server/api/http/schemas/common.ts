@@ -495,7 +495,9 @@ export const Problem = Type.Object(
     etcdProblem: Only('NO_QUORUM', Type.String(), 'what is wrong with etcd, if the caller may see it'),
     postgresProblem: Only('NO_QUORUM', Type.String(), 'what is wrong with PostgreSQL, if the caller may see it'),
     missing: Type.Optional(
-      OpenEnum<Required<ProblemFacts>['missing']>('What the request lacks: credential, permission or webSocketUpgrade'),
+      OpenEnum<Required<ProblemFacts>['missing']>(
+        'What the request lacks: credential, permission, webSocketUpgrade, or the allowance that it asks about',
+      ),
     ),
     header: Type.Optional(Type.String({ description: 'Idempotency-Key or Leasehold-Sequence, if it is the cause' })),
     cost: Only('INVALID_ARGUMENT', Count(''), 'a cost that can never be admitted'),

@@ -31,7 +31,10 @@ const listJobs = command({
     ...pageFlags,
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor' },
   },
-  notes: ['Failing ones come first, then overdue and unowned ones. In HOLDER, web-1+2 means web-1 and two others.'],
+  notes: [
+    'Failing ones come first, then overdue and unowned ones. In HOLDER, web-1+2 means web-1 and two others.',
+    '"jobs get NAME" shows one, and "jobs delete NAME" removes one that is retired.',
+  ],
   run({ settings, io }) {
     const { status } = settings
     const isFiltered = Boolean(status ?? settings.prefix)

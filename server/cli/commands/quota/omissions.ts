@@ -64,6 +64,11 @@ const FORMS: readonly (readonly [api: RegExp, flags: string, file: string])[] = 
   [/allowances to \[\]/g, '--allowance none', '"allowance: none"'],
   [/plans to \{\}/g, '--plan none', '"plans: {}"'],
   [/need perKey: set perKey to true/, 'need --per-key: add it', 'need per-key: add it'],
+  [
+    /without perKey (.*): set perKey to true, (.*), set it to false/,
+    'without --per-key $1: add it, $2, use "quota update" with --no-per-key',
+    '$&',
+  ],
   [/^(plans|allowances) omits(.*) an update/g, 'the flags omit$2 "quota update"', '$&'],
   [/the set omits/, 'the command omits', 'the file omits'],
   [

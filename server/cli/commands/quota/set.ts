@@ -64,7 +64,8 @@ export const set = command({
     if (problems.length > 0) throw new CliError(EXIT.rejected, `${problems.join('\nleasehold: ')}. Nothing was changed`)
 
     const plans = resendsPlans && before ? shownSpec(before).plans : keepPlans ? undefined : stated.spec.plans
-    const body = { ...stated.spec, plans }
+    // The flags cannot state that the quota is shared.
+    const body = { ...stated.spec, perKey: stated.spec.perKey || undefined, plans }
     const response = await http
       .request<Body<'QuotaSetResponse'>>(
         idempotent({ method: 'PUT', path: quotaPath(name), headers: conditionHeaders(version), body }),

@@ -123,6 +123,14 @@ async function* explainDrops(pages: AsyncIterable<Page>, name: string, periods: 
 const completeSinceOf = (error: unknown): string | undefined =>
   error instanceof CliError && error.body?.code === 'USAGE_DROPPED' ? error.body.completeSince : undefined
 
+async function* unlessUncounted(pages: AsyncIterable<Page>): AsyncGenerator<Page> {
+  try {
+    yield* pages
+  } catch (error) {
+    if (!(error instanceof CliError && error.body?.missing === 'allowance')) throw error
+  }
+}
+
 /** Lists every ended window that is still kept, by period, because each is kept for a different time. */
 export async function* keptUsagePages(
   http: HttpClient,
@@ -131,7 +139,7 @@ export async function* keptUsagePages(
   signal?: AbortSignal,
 ): AsyncGenerator<Page> {
   for (const per of PERIODS) {
-    const since = (endedSince: string) => usagePages(http, name, { ...query, per, endedSince }, signal)
+    const since = (endedSince: string) => unlessUncounted(usagePages(http, name, { ...query, per, endedSince }, signal))
     let isFirst = true
     try {
       for await (const page of since(EVER)) {

@@ -19,6 +19,11 @@ plan       off allowance 0/day 0/week
   const { out, err } = await run(`${SET} ${LIMITS} --plan-allowance off=0/day --plan-allowance off=0/week`)
   t.same([out.slice(out.indexOf('rate')), err], [shown, ''])
   t.equal(await ok('quota get api'), out)
+  await ok('quota set rated --per-key --rate 5/m')
+  t.match(await run('quota set rated --rate 6/m'), { code: 1, err: /without --per-key .*: add it, .* --no-per-key/ })
+  await ok('quota update rated --no-per-key')
+  await ok('quota set rated --rate 6/m')
+  await ok('quota delete rated')
   t.match(await ok('quota list'), /per key, allowance 1000\/month, time zone Europe\/Berlin, plans pro off\n$/)
   const kept = 'kept the allowance 1000/month; the time zone Europe/Berlin; the plans pro, off\n'
   t.match(await run(SET), { code: 0, out, err: kept })

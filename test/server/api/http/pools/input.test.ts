@@ -107,7 +107,7 @@ t.test("requests that exceed the pool's limits or name unknown workers are rejec
   const smaller = await api('PUT', URL, { shardSize: 1, workersMax: 1 })
   t.match(smaller, {
     status: 409,
-    body: { code: 'POOL_CONFLICT', detail: 'ingest has 2 workers, and workersMax is 1' },
+    body: { code: 'POOL_CONFLICT', detail: /^ingest has 2 workers, and workersMax is 1: raise it/ },
   })
   for (const [query, pattern] of [
     ['', /specify the lost workers/],
