@@ -1,6 +1,6 @@
 /** The caller's identity. Permissions only decide what the page offers: the server enforces them. */
 
-import { Rights, VERBS, type Verb } from '@leasehold/protocol'
+import { type Rights, rightsOfRules, VERBS, type Verb } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import { createContext } from 'preact'
 import { useContext, useMemo } from 'preact/hooks'
@@ -26,7 +26,7 @@ export function useClusterName(): string {
 
 export function useRights(): Rights {
   const { access, rules } = useContext(IdentityContext)
-  return useMemo(() => Rights.of(access === 'off' ? [{ prefix: '', verbs: VERBS }] : rules), [access, rules])
+  return useMemo(() => rightsOfRules(access === 'off' ? [{ prefix: '', verbs: VERBS }] : rules), [access, rules])
 }
 
 /** Returns a function that tests whether the caller has `verb` on `name`; without a name, on everything. */

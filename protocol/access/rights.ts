@@ -36,11 +36,6 @@ export class Rights {
     }
   }
 
-  /** The rights that these rules give, without a role. */
-  static of(rules: readonly Rule[]): Rights {
-    return new Rights([{ name: '', version: 0, principals: [], rules }])
-  }
-
   /** Whether the verb is allowed on this one name, which says nothing about longer ones. The empty name stands for all. */
   may(verb: Verb, name: string): boolean {
     return this.#hasPrefixOf(verb, name) || this.#names.get(verb)?.has(name) === true
@@ -106,3 +101,7 @@ const SHARE_FIELDS = QUOTA_SETTING_NAMES.filter((name) => QUOTA_SETTINGS[name].a
 function ancestorsOf(specOf: (name: string) => QuotaSpec | undefined, spec: QuotaSpec | undefined): string[] {
   return spec?.parent ? [spec.parent, ...ancestorsOf(specOf, specOf(spec.parent))] : []
 }
+
+/** The rights that these rules give, without a role. */
+export const rightsOfRules = (rules: readonly Rule[]): Rights =>
+  new Rights([{ name: '', version: 0, principals: [], rules }])

@@ -24,7 +24,7 @@ const env = {
   DENO_NO_UPDATE_CHECK: '1',
   NO_COLOR: '1',
   // Pins indirect dependencies too. Advance it to install a version that was published later.
-  npm_config_before: '2027-01-04T00:00:00Z',
+  npm_config_before: '2027-01-08T18:00:00Z',
 }
 
 export const emptyFolder = (): string => mkdtempSync(join(scratch, 'folder-'))

@@ -13,6 +13,7 @@ import {
   parseScope,
   Rights,
   type Rule,
+  rightsOfRules,
   ruleFields,
   rulesOfFields,
   scopeText,
@@ -61,7 +62,7 @@ t.test('a name covers itself and the names under it, and only a * reaches longer
     ['a*', 'a a/b a-b ab', 'a a/ a* a/b*'],
     ['', 'a a/b a-b ab b', 'a a/ a* a/b*'],
   ] as const) {
-    const rights = Rights.of([{ ...parseScope(text, 'it'), verbs: ['quota:set'] }])
+    const rights = rightsOfRules([{ ...parseScope(text, 'it'), verbs: ['quota:set'] }])
     t.equal(names.filter((name) => rights.may('quota:assign', name)).join(' '), allowed)
     t.equal(scopes.filter((scope) => rights.mayAll('quota:set', parseScope(scope, 'it'))).join(' '), covered)
   }

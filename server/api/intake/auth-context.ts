@@ -2,7 +2,16 @@
  * The principal behind a session or HTTP request, and its permissions. Every check uses the keys and roles applied at
  * that moment, so a role that has changed never grants anything. A denial never depends on whether a name exists.
  */
-import { type Groups, type HistoryEvent, isOfPool, ProtocolError, Rights, VERBS, type Verb } from '@leasehold/protocol'
+import {
+  type Groups,
+  type HistoryEvent,
+  isOfPool,
+  ProtocolError,
+  Rights,
+  rightsOfRules,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 
 /** How a principal was authenticated. */
@@ -23,7 +32,7 @@ const NO_CREDENTIAL =
 export const noCredentialError = (): ProtocolError =>
   new ProtocolError('UNAUTHENTICATED', NO_CREDENTIAL, { missing: 'credential' })
 
-const ALL_RIGHTS = Rights.of([{ prefix: '', verbs: VERBS }])
+const ALL_RIGHTS = rightsOfRules([{ prefix: '', verbs: VERBS }])
 const NO_RIGHTS = new Rights([])
 
 export class AuthContext {

@@ -1,6 +1,6 @@
 /** Reads the caller's permissions, and the quotas, pools and roles that it may see. */
 
-import { commonPrefixOf, isInScope, Rights, type Scope, VERBS } from '@leasehold/protocol'
+import { commonPrefixOf, isInScope, type Rights, rightsOfRules, type Scope, VERBS } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import type { Kind } from './kind.js'
@@ -30,7 +30,7 @@ export async function readCaller(http: HttpClient): Promise<Caller> {
   const authenticated = body.access === 'on'
   const rules = authenticated ? body.rules : [{ prefix: '', verbs: VERBS }]
   const { principal, groups, format } = body
-  return { authenticated, principal, groups, rights: Rights.of(rules), format }
+  return { authenticated, principal, groups, rights: rightsOfRules(rules), format }
 }
 
 /** Lists the objects in the scope in name order, without those that the caller may not read. */

@@ -10,7 +10,7 @@
  * if one of the two lists stays. Otherwise a temporary role gives the new rights until the role itself does.
  */
 import { createHash } from 'node:crypto'
-import { encodePattern, LIMITS, Rights } from '@leasehold/protocol'
+import { encodePattern, LIMITS, rightsOfRules } from '@leasehold/protocol'
 import type { Change } from './changes.js'
 import { ROLES, type RoleSpec } from './role-kind.js'
 
@@ -44,7 +44,7 @@ const hasPrincipalsOf = (role: RoleSpec, other: RoleSpec): boolean =>
 
 /** The rules of `other` that allow something that `role` does not. */
 export function rulesBeyond(role: RoleSpec, other: RoleSpec): RoleSpec['rules'] {
-  const rights = Rights.of(role.rules)
+  const rights = rightsOfRules(role.rules)
   return other.rules.filter((rule) => !rule.verbs.every((verb) => rights.mayAll(verb, rule)))
 }
 
