@@ -1,10 +1,12 @@
 /** What can be checked of the chart without a cluster: invalid values, command lines, selectors and alert rules. */
+import { randomUUID } from 'node:crypto'
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse as parseYaml } from 'yaml'
 import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
 import t from '#tap'
+import { inProcess, scratch, serving } from '../support/process.js'
 import { outputOf, programsMissing } from './programs.js'
 import {
   CHART,
@@ -267,6 +269,21 @@ t.test('a password in the URL is rejected, and not printed', { skip }, async (t)
 t.test('pruning also covers a section whose last entry was removed', { skip }, async (t) => {
   const { data } = objectOf(await render({ ...REQUIRED_VALUES, prunePrefix: 'api/' }), 'ConfigMap', '-config')
   t.strictSame(JSON.parse(data['config.json']), { quotas: {}, pools: {}, roles: {} })
+})
+
+t.test("apply accepts the hook's file, with the roles for backups and metrics", { skip }, async (t) => {
+  const values = { backup: { enabled: true }, metrics: { serviceMonitor: { enabled: true, keySecret: 'metrics' } } }
+  const { data } = objectOf(await render({ ...REQUIRED_VALUES, ...values }), 'ConfigMap', '-config')
+  const folder = scratch(t)
+  writeFileSync(join(folder, 'config.json'), data['config.json'])
+  const [key, keyFile] = [randomUUID(), join(folder, 'admin.key')]
+  writeFileSync(keyFile, key, { mode: 0o600 })
+  const { url } = await serving(t, join(folder, 'data'), ['--access-init-file', keyFile])
+  const env = { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: key }
+  t.match(await inProcess(['apply', join(folder, 'config.json'), '--dry-run'], env), {
+    code: 0,
+    out: /role chart-backup.*role chart-metrics/s,
+  })
 })
 
 t.test('long release names that differ only at the end get different names', { skip }, async (t) => {

@@ -9,12 +9,12 @@
 {{- $principal = "chart-backup" }}
 {{- $_ := set $keys $principal . }}
 {{- end }}
-{{- $rule := dict "prefix" "" "verbs" (list "cluster:operate") }}
+{{- $rule := dict "verbs" (list "cluster:operate") }}
 {{- $_ := set $roles "chart-backup" (dict "rules" (list $rule) "principals" (list $principal)) }}
 {{- end }}
 {{- if and .Values.auth.enabled .Values.metrics.serviceMonitor.enabled }}
 {{- $_ := set $keys "chart-metrics" .Values.metrics.serviceMonitor.keySecret }}
-{{- $rule := dict "prefix" "" "verbs" (list "cluster:read" "pool:read") }}
+{{- $rule := dict "verbs" (list "cluster:read" "pool:read") }}
 {{- $_ := set $roles "chart-metrics" (dict "rules" (list $rule) "principals" (list "chart-metrics")) }}
 {{- end }}
 {{- $file := dict }}
