@@ -166,5 +166,8 @@ export const DROPPED_USAGE_FORMAT = 9
 /** Records the time of the last history event that was trimmed. */
 export const TRIM_TIME_FORMAT = 9
 
+/** Sends the settle of an estimate to a plan that has reserved it, if the take's date leads to another. */
+export const FOUND_ESTIMATE_FORMAT = 9
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -49,6 +49,11 @@ export interface Settlement {
   readonly estimate: number
   /** The plan under which it was counted, if that is known. The plan gets its entry back if it has lost it. */
   readonly counted?: { readonly plan: string | null; readonly plansMax: number }
+  /**
+   * Whether it goes to a plan that has reserved `estimate`, if its date leads to one that has not. Takes on both sides of
+   * a change of plan can share the last date of a window.
+   */
+  readonly findsEstimate?: boolean
 }
 
 type Limits = Pick<MachineLimits, 'usagePlansMax' | 'usagePlanChangesMax'>
@@ -126,15 +131,18 @@ export function charged(tally: Tally, charge: Charge, latestMs: number, limits: 
   return withPlans({ ...tally, changes }, [...plans.filter((one) => one !== before), after])
 }
 
-export function settled(tally: Tally, { takenAtMs, named, tokens, estimate, counted }: Settlement): Tally {
+export function settled(tally: Tally, settlement: Settlement): Tally {
+  const { takenAtMs, named, tokens, estimate, counted, findsEstimate } = settlement
   const name = counted === undefined ? planAt(tally, takenAtMs, named) : counted.plan
   const plans = tally.plans.slice()
   const hasRoom = plans.length < (counted?.plansMax ?? 1)
   // First, because the last entry is that of the latest take.
   if (hasRoom && !plans.some(({ plan }) => plan === name)) plans.unshift(usageUnder(name, 0))
-  const own = plans.find(({ plan }) => plan === name) ?? plans.at(-1)!
+  const dated = plans.find(({ plan }) => plan === name) ?? plans.at(-1)!
   const isCleared = takenAtMs <= tally.clearedUntilMs
   const [total, open] = isCleared ? (['cleared', 'clearedReserved'] as const) : (['used', 'reserved'] as const)
+  const candidates = findsEstimate ? [dated, ...plans.filter(({ plan }) => plan === named), ...plans] : []
+  const own = candidates.find((one) => one[open] >= estimate) ?? dated
   let rest = Math.min(tokens, roomIn(tally, total))
   // A refund beyond the tokens of its own plan lowers those of the others.
   for (const one of [own, ...plans.filter((other) => other !== own)]) {

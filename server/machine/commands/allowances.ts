@@ -6,6 +6,7 @@
  */
 import {
   DEFAULT_ANCHOR,
+  FOUND_ESTIMATE_FORMAT,
   type KeyAnchorSet,
   LIMITS,
   OP,
@@ -234,12 +235,12 @@ function charge(
 }
 
 function settle(
-  { usage }: State,
+  { usage, meta }: State,
   { plan }: UsageItem,
   counters: readonly Counter[],
   amounts: Pick<Settlement, 'takenAtMs' | 'tokens' | 'estimate'>,
 ): void {
-  const settlement = { ...amounts, named: plan }
+  const settlement = { ...amounts, named: plan, findsEstimate: meta.row.format >= FOUND_ESTIMATE_FORMAT }
   for (const counter of counters) usage.table.setTally(counter, settled(tallyOf(counter), settlement))
 }
 

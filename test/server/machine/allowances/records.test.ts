@@ -2,6 +2,7 @@
 import {
   type Command,
   checkQuotaSpec,
+  FOUND_ESTIMATE_FORMAT,
   OK,
   OP,
   QUOTA_DELETED,
@@ -187,6 +188,25 @@ t.test('after a change of the time zone, a take is overtaken at the end of its o
   f.reset()
   t.equal(f.outcome(late).outcome, 'outdated')
 })
+
+t.test(
+  "an estimate that shares a window's last date with a change of plan is refunded under its own plan",
+  async (t) => {
+    const plansAfter = (format: number): string[] => {
+      const f = new Records({}, format)
+      f.dateMs = f.item('a').windows[0]!.endMs - 1
+      f.takeUnder('free', 5)
+      f.reserve(2, { plan: 'pro' })(0, 'pro')
+      return f.plans()
+    }
+    t.strictSame(plansAfter(FOUND_ESTIMATE_FORMAT), ['free 5/0 0/0'])
+    t.strictSame(
+      plansAfter(FOUND_ESTIMATE_FORMAT - 1),
+      ['free 3/0 0/0', 'pro 2/2 0/0'],
+      'an older log replays unchanged',
+    )
+  },
+)
 
 t.test('a settle whose plan is no longer known goes to the latest one', async (t) => {
   const f = new Records({ usagePlanChangesMax: 1 })
