@@ -87,9 +87,10 @@ class Member:
         self.process = subprocess.Popen(self._serve, stdout=subprocess.DEVNULL)
         atexit.register(self.kill)
 
-    def restart(self, month):
-        """Stops gracefully, and starts on the same data in `month`."""
-        self._serve[1] = mid_month(month)
+    def restart(self, month=None):
+        """Stops gracefully, and starts on the same data, from then on in `month`."""
+        if month is not None:
+            self._serve[1] = mid_month(month)
         self.process.terminate()
         self.process.wait(HANG)
         self.process = subprocess.Popen(self._serve, stdout=subprocess.DEVNULL)

@@ -97,8 +97,8 @@ def main():
     }
     for holder in holders.values():
         holder.stdout.readline()
-    for member, one in zip(members, flags, strict=True):
-        member.restart(*one)
+    for member in members:
+        member.restart()
         time.sleep(TTL)
     print(json.dumps({kind: holder.communicate()[0].strip() for kind, holder in holders.items()}, indent=1))
 

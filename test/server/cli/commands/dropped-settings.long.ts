@@ -1,6 +1,7 @@
 /** `quota set` and `pool set` warn about what they drop. The command that they print is run through a real shell. */
 import { deepStrictEqual } from 'node:assert'
 import { execFileSync } from 'node:child_process'
+import { statedSpec } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../../../support/fast-check.js'
 import { applyCluster, pool, quotaSets } from '../support/apply-cluster.js'
@@ -75,7 +76,7 @@ t.test('generated quotas are restored', async () => {
   const property = fc.property(quotaSets(), flags, async (specs, line) => {
     for (const [name, spec] of specs) {
       const keys = spec.keys.filter(([key]) => !key.includes('\0')).map(([key]) => [key, 'org'])
-      const linked = { ...spec, keys, parent: spec.parent && 'org' }
+      const linked = { ...statedSpec(spec), keys, parent: spec.parent && 'org' }
       await checkRestore('quota', `${name}${count++}`, linked, spec.perKey ? `${line} --per-key` : line)
     }
   })
@@ -111,7 +112,7 @@ t.test('keys survive the shell, or are left out with a warning', async (t) => {
     'a.rate',
     '\u202e',
   ]
-  await checkRestore('quota', '-json', spec(...keys), '--rate 2/s')
+  await checkRestore('quota', '-json', spec(...keys), '--per-key --rate 2/s')
   await put('/v1/quotas/q', spec('\0', `lh_${'a'.repeat(43)}`, 'k'))
   const { err } = await run('quota set q --per-key --rate 1/s')
   t.match(err, /update q --key k=org --url \S+\nRestore 2 keys with a NUL or a credential/)

@@ -9,6 +9,7 @@ import {
   type PoolSpec,
   type QuotaSpec,
   type Rule,
+  statedSpec,
   VERBS,
   withoutAllowanceDefaults,
 } from '@leasehold/protocol'
@@ -165,7 +166,8 @@ export const pool: fc.Arbitrary<PoolSpec> = fc
 
 const scope = fc.oneof(
   fc.record({ prefix: fc.oneof(fc.constantFrom('', 'a/', 'a/.'), name) }),
-  name.map((one) => ({ prefix: `${one}/`, includeName: true })),
+  // A whole name cannot end in a separator.
+  name.filter((one) => !/[-_.:]$/.test(one)).map((one) => ({ prefix: `${one}/`, includeName: true })),
 )
 const rule: fc.Arbitrary<Rule> = fc
   .tuple(scope, fc.subarray(VERBS.slice(0, 10), { minLength: 1 }))
@@ -185,5 +187,6 @@ export const states: fc.Arbitrary<[path: string, body: unknown][]> = fc
   .map(([quotas, pools, roles]) => {
     const under = (path: string, entries: Iterable<readonly [string, unknown]>) =>
       [...entries].map(([one, body]): [string, unknown] => [`/v1/${path}/${encodeURIComponent(one)}`, body])
-    return [...under('quotas', quotas), ...under('pools', pools), ...under('access/roles', roles)]
+    const stated = [...quotas].map(([one, spec]) => [one, statedSpec(spec)] as const)
+    return [...under('quotas', stated), ...under('pools', pools), ...under('access/roles', roles)]
   })
