@@ -8,7 +8,7 @@ const TIMEOUT_MS = { read: 5_000, write: 15_000 }
 
 const UPGRADE_HINT = 'the member lacks this feature, so upgrade the members first'
 
-type ProblemExtras = Partial<Pick<Body<'Problem'>, 'unreadyCause' | 'completeSince'>>
+type ProblemExtras = Partial<Pick<Body<'Problem'>, 'unreadyCause' | 'completeSince' | 'missing'>>
 
 /** A problem document, or with the code `UNREACHABLE`, the absence of a usable response. */
 export class ApiError extends Error {
@@ -20,6 +20,7 @@ export class ApiError extends Error {
   readonly unreadyCause: string | undefined
   /** With USAGE_DROPPED, the earliest `endedSince` for which the report is complete. */
   readonly completeSince: string | undefined
+  readonly missing: string | undefined
 
   constructor(code: string, status: number, detail: string, mayHaveExecuted: boolean, extras: ProblemExtras = {}) {
     super(detail)
@@ -28,6 +29,7 @@ export class ApiError extends Error {
     this.mayHaveExecuted = mayHaveExecuted
     this.unreadyCause = extras.unreadyCause
     this.completeSince = extras.completeSince
+    this.missing = extras.missing
   }
 
   /** Whether the same request may succeed later. */

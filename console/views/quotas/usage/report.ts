@@ -43,11 +43,13 @@ export interface EndedWindows {
 /** The ended windows of one key. Short periods are dropped sooner, so after a drop each is read from its own date. */
 export async function readEnded(read: ReadUsage): Promise<EndedWindows> {
   const readSince = async (endedSince: string, per?: Period): Promise<EndedWindows> => {
+    const dropped = per && endedSince !== EVER ? [{ per, completeSince: endedSince }] : []
     try {
-      const { usage } = await readChecked(read, { endedSince, per })
-      return { rows: usage, dropped: per && endedSince !== EVER ? [{ per, completeSince: endedSince }] : [] }
+      return { rows: (await readChecked(read, { endedSince, per })).usage, dropped }
     } catch (error) {
-      const { completeSince } = error as ApiError
+      const { completeSince, missing } = error as ApiError
+      // The quota does not count this period.
+      if (missing === 'allowance') return { rows: [], dropped }
       if (completeSince === undefined || completeSince === endedSince) throw error
       if (per !== undefined) return readSince(completeSince, per)
       const parts = await Promise.all(PERIODS.toReversed().map((one) => readSince(EVER, one)))
