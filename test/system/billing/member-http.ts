@@ -1,6 +1,7 @@
 /** An HTTP API for the member of a test cluster, which serves only sessions itself. */
 import { LeaseholdError } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
+import type { LightMyRequestResponse } from 'fastify'
 import { createApp } from '../../support/member.js'
 
 export type Method = 'GET' | 'PUT' | 'PATCH' | 'POST' | 'DELETE'
@@ -13,7 +14,7 @@ export class MemberHttp {
     this.#cluster = cluster
   }
 
-  async inject(method: Method, url: string, payload?: object) {
+  async inject(method: Method, url: string, payload?: object): Promise<LightMyRequestResponse> {
     const cluster = this.#cluster
     const { replica, machine } = cluster.member!
     this.#served ??= await cluster.until(createApp({ replica, clock: machine, random: cluster.random }))

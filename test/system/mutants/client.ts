@@ -147,14 +147,14 @@ export const clientMutants: readonly Mutant[] = [
     name: 'client: a take is sent again however many attempts were lost',
     violates: 'a take loses at most three charges until a member answers',
     find: 'unanswered >= UNANSWERED_CHARGES_MAX',
-    replace: 'false',
+    replace: 'unanswered >= UNANSWERED_CHARGES_MAX * Infinity',
     tests: ['test/client/quota/lost-replies.test.ts'],
   },
   {
     name: 'client: timeouts do not back off',
     violates: 'a stalled member gets less traffic',
     find: 'Math.min(2 ** timeouts, TIMEOUT_FACTOR_MAX)',
-    replace: '1',
+    replace: 'Math.min(1 ** timeouts, TIMEOUT_FACTOR_MAX)',
     tests: ['test/client/rpc/retry-vectors.test.ts'],
   },
   {

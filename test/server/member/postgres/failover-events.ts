@@ -15,7 +15,7 @@ interface Result {
 }
 
 /** Adds a test that prints its result. */
-export const event = (name: string, run: (t: Test) => Promise<Result>) =>
+export const event = (name: string, run: (t: Test) => Promise<Result>): Promise<unknown> =>
   t.test(name, { skip: postgresMissing ?? false, buffered: true }, async (t) => {
     const { operator, gapMs } = await run(t)
     t.comment(`${name}: ${operator}, gap in writes ${Math.round(gapMs)} ms`)
