@@ -186,7 +186,7 @@ class Trial {
     })
     await this.#step('perKey off and on', async () => {
       await this.#client.setQuota(QUOTA, { bandwidths: ['1/s'], allowances: [], plans: {} })
-      await this.#client.setQuota(QUOTA, SPEC)
+      await this.#client.setQuota(QUOTA, { ...SPEC, rates: [] })
     })
     await this.#step('delete, create again and sweep', async () => {
       const leader = await this.#cluster.leader()
