@@ -1,5 +1,6 @@
 /** Runs the shipped units under systemd, and the image and compose.yaml under Docker, in one boot of a Debian guest. */
 import { join } from 'node:path'
+import { nodeLicense } from '#packaging/release/prerequisites.mjs'
 import t, { type Test } from '#tap'
 import { scratch } from '../../support/process.js'
 import { composeTests, imageTests } from './docker.js'
@@ -8,7 +9,8 @@ import { ARCHIVE, shippedDisk } from './shipped-files.js'
 import { systemFolder } from './system.js'
 import { systemdTests } from './systemd.js'
 
-const skip = guestUnavailable()
+const skip =
+  guestUnavailable() || (nodeLicense() === undefined && 'the server archive needs a Node.js with its LICENSE file')
 const timeout = 90 * 60_000
 
 t.test('in a Debian guest', { skip, timeout }, async (t) => {
