@@ -243,10 +243,6 @@ function changedText(what: string, { body, note = '' }: Shown, io: Io, only?: st
   return `${what}; ${remaining} of ${limit} left${note}\n${limitsTable(limits, io.color)}`
 }
 
-/** The period of the allowance with the fewest tokens left. */
-const tightestAllowance = ({ body: { limits = [] } }: Shown): string | undefined =>
-  limits.filter(({ name }) => PERIODS.some((per) => per === name)).sort((a, b) => a.remaining - b.remaining)[0]?.name
-
 const exceeded = ({ body: { limits = [] } }: Shown) => limits.filter(({ limit, used = 0 }) => used > limit)
 
 /** After a downgrade or a large settle, a grant can be too small to admit anything. */
@@ -285,9 +281,8 @@ const grant = command({
     // The JSON does not depend on the plan, but the warning does.
     const needsPlan = plan === undefined && (!settings.json || (!takesBack && exceeded(response).length > 0))
     const denied = needsPlan ? await readUnderDeniedPlan(http, name, key, io) : null
-    const shown = denied ?? response
-    io.out(settings.json ? jsonLine(response) : changedText(what, shown, io, per ?? tightestAllowance(shown)))
-    if (!takesBack) warnOfExcess(shown, io)
+    io.out(settings.json ? jsonLine(response) : changedText(what, denied ?? response, io))
+    if (!takesBack) warnOfExcess(denied ?? response, io)
   },
 })
 
