@@ -110,9 +110,7 @@ function checkSuccessor(
   if (after?.token === before.token && after.kind === before.kind && after.kind !== 'workers') {
     const expiries = after.kind === 'job' ? 0 : 1
     must(after.runs >= before.runs, 'reports are counted once')
-    // A report counts if it arrives before the machine has processed the expiry.
-    const reported = 'failures' in command && command.token === before.token ? (command.failures ?? 0) : 0
     if (before.runs > 0 && after.runs === Number.MAX_SAFE_INTEGER)
-      must(after.failures <= before.failures + reported + expiries, 'a job that has reported does not fail by expiring')
+      must(after.failures <= before.failures + expiries, 'a job that has reported does not fail by expiring')
   }
 }
