@@ -141,7 +141,8 @@ export function settled(tally: Tally, settlement: Settlement): Tally {
   const dated = plans.find(({ plan }) => plan === name) ?? plans.at(-1)!
   const isCleared = takenAtMs <= tally.clearedUntilMs
   const [total, open] = isCleared ? (['cleared', 'clearedReserved'] as const) : (['used', 'reserved'] as const)
-  const candidates = findsEstimate ? [dated, ...plans.filter(({ plan }) => plan === named), ...plans] : []
+  const isElsewhere = findsEstimate && dated[open] < estimate
+  const candidates = isElsewhere ? [...plans.filter(({ plan }) => plan === named), ...plans] : []
   const own = candidates.find((one) => one[open] >= estimate) ?? dated
   let rest = Math.min(tokens, roomIn(tally, total))
   // A refund beyond the tokens of its own plan lowers those of the others.
