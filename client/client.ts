@@ -282,7 +282,8 @@ export class Client extends LeaseClient {
    * fields get their defaults. A change never adds tokens. To change only some fields, use {@link Client.updateQuota}.
    *
    * @returns The version of the specification.
-   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent.
+   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent, or
+   * omits what the quota's keys need, such as `perKey`.
    * @example
    * ```ts
    * await client.setQuota('api/per-user', { perKey: true, rates: ['100/m'] })

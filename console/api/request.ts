@@ -20,6 +20,7 @@ export class ApiError extends Error {
   readonly unreadyCause: string | undefined
   /** With USAGE_DROPPED, the earliest `endedSince` for which the report is complete. */
   readonly completeSince: string | undefined
+  /** What the request lacks, such as the `allowance` that it asks about. */
   readonly missing: string | undefined
 
   constructor(code: string, status: number, detail: string, mayHaveExecuted: boolean, extras: ProblemExtras = {}) {

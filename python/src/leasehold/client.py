@@ -311,7 +311,8 @@ class Client(_ClientBase):
         """Creates a quota or replaces its settings, and returns its version. Usage is kept.
 
         Omitted settings take their defaults, except that `allowances` (also those of a plan), `time_zone` and `plans`
-        stay as they are. `allowances=[]` and `plans={}` remove them.
+        stay as they are. `allowances=[]` and `plans={}` remove them. Omitting what the quota's keys need, such as
+        `per_key`, raises QUOTA_CONFLICT.
         """
         return run(set_quota(self._transport, name, settings))
 

@@ -197,8 +197,10 @@ class _Job[T]:
         if job is None or self._is_over(job):  # The holder of a plain lock records nothing.
             # A queue that retries the call would otherwise log only a success.
             if (failure := self._failure) and self._recording.attempts is None:
-                message = "skipped %s, whose run failed on %s with %s; set attempts to repeat a failed run"
-                message += ", or revoke the lease to run it now"
+                message = (
+                    "skipped %s, whose run failed on %s with %s; "
+                    "set attempts to repeat a failed run, or revoke the lease to run it now"
+                )
                 log.warning(message, self._name, failure.holder, failure.error)
             return _skipped(self._failure)
         return float(job["retryInMs"]) / 1000

@@ -123,6 +123,7 @@ async function* explainDrops(pages: AsyncIterable<Page>, name: string, periods: 
 const completeSinceOf = (error: unknown): string | undefined =>
   error instanceof CliError && error.body?.code === 'USAGE_DROPPED' ? error.body.completeSince : undefined
 
+/** Yields nothing for a period that the quota does not count. */
 async function* unlessUncounted(pages: AsyncIterable<Page>): AsyncGenerator<Page> {
   try {
     yield* pages
