@@ -15,7 +15,7 @@ from test_allowances import AllowanceCase
 from test_middleware import get, hello
 from test_waiting_takes import body_of
 
-from leasehold import Assignment, AsyncClient, PlanUsage
+from leasehold import Assignment, AsyncClient, LeaseholdError, PlanUsage
 from leasehold.middleware import WSGIRateLimit
 
 PLANS = {"pro": {"allowances": "1000/month"}, "unlimited": {"rates": "1000/d", "allowances": []}}
@@ -164,6 +164,17 @@ class ReportTest(UsageCase):
         self.assertEqual([amounts(row) for row in self.quota.get_key("a").usage], [(0, 0, 0, 0)])
         self.define(rates="10/d")
         self.assertIsNone(self.quota.get_key("a").usage)
+
+    def test_a_report_of_a_period_that_is_not_counted_fails(self):
+        with self.assertRaisesRegex(LeaseholdError, "no allowance per day"):
+            list(self.quota.usage(per="day", ended_since=datetime(2020, 1, 1, tzinfo=UTC)))
+
+    def test_a_set_cannot_make_a_quota_shared_by_an_omission(self):
+        name = f"{self.name}-rated"
+        self.client.set_quota(name, per_key=True, rates="5/m")
+        with self.assertRaisesRegex(LeaseholdError, "QUOTA_CONFLICT.* is per-key"):
+            self.client.set_quota(name, rates="5/m")
+        self.client.set_quota(name, per_key=False, rates="5/m")
 
     def test_a_partial_reset_leaves_the_rest(self):
         self.define(rates="10/d", allowances=["50/day", "100/month"])
