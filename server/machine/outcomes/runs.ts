@@ -114,11 +114,15 @@ function restore(record: OutcomeRecord): void {
 export function deleteRecord(state: State, record: OutcomeRecord): void {
   const { outcomes, wallMs } = state
   const isNeeded = record.window !== null || (record.kind === 'job' && record.running)
-  if (!isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)
+  const { format } = state.meta.row
+  if (!isNeeded || format < RUNS_FORMAT) outcomes.remove(record)
   else
     outcomes.update(record, () => {
       const recentRuns = (record.recentRuns ?? []).filter(({ result }) => result === 'running')
-      const forgotten = { failures: 0, expectEveryMs: 0, succeededAtMs: 0, createdAtMs: wallMs, recentRuns }
+      // A failure that the running job has already reported is its outcome, and not part of the past.
+      const hasReported = record.running && record.runs > 0 && format >= DELAYED_CALL_FORMAT
+      const failures = hasReported ? Math.min(record.failures, 1) : 0
+      const forgotten = { failures, expectEveryMs: 0, succeededAtMs: 0, createdAtMs: wallMs, recentRuns }
       Object.assign(record, forgotten, { isDeleted: true })
     })
 }

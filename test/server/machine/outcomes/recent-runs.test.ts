@@ -1,5 +1,5 @@
 /** The last runs of a record, and what follows from them. */
-import { OUTCOME_FORMAT } from '@leasehold/protocol'
+import { OUTCOME_FORMAT, RUNS_FORMAT } from '@leasehold/protocol'
 import type { OutcomeRecord } from '#server/machine/outcomes/record.js'
 import { isAbandoned } from '#server/machine/outcomes/windows.js'
 import t from '#tap'
@@ -228,6 +228,25 @@ t.test('the outcome of a run whose record was deleted is recorded', async (t) =>
     t.has(f.job('j'), { failures: 1, lastFailure: { error: 'TypeError' } })
     t.same([f.runs('j'), f.outcomes], [['TypeError'], ['released: TypeError']])
   }
+})
+
+t.test('a failure that a renewal has reported outlasts the deletion of its record', async (t) => {
+  const deletedAfterFailure = (start: typeof JOB, format?: number) => {
+    const f = new OutcomeFixture({}, format)
+    f.run('j', JOB, FAILURE)
+    const token = f.start('j', start)
+    f.renew('j', token, { ...FAILURE, error: 'RangeError' })
+    f.execute(jobDelete('j'))
+    t.same(f.names, [])
+    f.pass(HOUR_MS)
+    return f
+  }
+  for (const start of [JOB, RETRIED]) {
+    const f = deletedAfterFailure(start)
+    t.has(f.job('j'), { failures: 1, lastFailure: { error: 'RangeError' } })
+    t.same([f.runs('j'), f.outcomes.at(-1)], [['RangeError'], 'expired: RangeError'])
+  }
+  t.same(deletedAfterFailure(RETRIED, RUNS_FORMAT).runs('j'), ['released'], 'format 8 replays as it was written')
 })
 
 t.test('an outage during a backoff does not make a window look abandoned', async (t) => {
