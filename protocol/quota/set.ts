@@ -57,7 +57,7 @@ export function specAfterSet(
   return withoutAllowanceDefaults(given.perKey && timeZone !== undefined ? { timeZone, ...spec } : spec)
 }
 
-/** Describes what a set has kept although it omits `perKey`, or returns null. */
+/** Describes what a set has kept that a shared quota cannot have, or returns null. */
 export function perKeyConflict(name: string, after: QuotaSpec): string | null {
   const [allowances, plans] = [after.allowances !== undefined, hasPlans(after)]
   if (after.perKey || !(allowances || plans)) return null
@@ -81,12 +81,11 @@ export const statedSpec = (spec: QuotaSpec): QuotaSpec =>
 export function checkSet(set: GivenSet, stored: StoredQuota): QuotaSpec {
   const before = stored.spec
   const after = specAfterSet(set, before)
-  let conflict = perKeyConflict(set.name, after)
+  let conflict = droppedPerKeyConflict(set, before) ?? perKeyConflict(set.name, after)
   if (before === undefined) conflict ??= keptRecordsConflict(set, stored)
   // The sender of a conditional set has read what it replaces.
   else if (set.ifVersion === undefined)
     conflict ??=
-      droppedPerKeyConflict(set, before) ??
       droppedPlansConflict(set, before, stored) ??
       droppedMonthConflict(set, before, after, stored) ??
       droppedRatesConflict(set, before)
@@ -98,10 +97,9 @@ export function checkSet(set: GivenSet, stored: StoredQuota): QuotaSpec {
   return after
 }
 
-/** Naming a parent states the change, and so does removing allowances or plans, which `perKeyConflict` requires. */
-function droppedPerKeyConflict({ name, spec, perKeyOmitted }: GivenSet, before: QuotaSpec): string | null {
-  const isStated = !perKeyOmitted || spec.parent !== null || before.allowances !== undefined || hasPlans(before)
-  if (isStated || !before.perKey) return null
+/** Naming a parent states the change, because a per-key quota can have none. */
+export function droppedPerKeyConflict({ name, spec, perKeyOmitted }: GivenSet, before?: QuotaSpec): string | null {
+  if (!before?.perKey || !perKeyOmitted || spec.parent !== null) return null
   return (
     `${name} is per-key, and without perKey every take with a key would fail: set perKey to true, ` +
     'or to make the quota shared, set it to false'

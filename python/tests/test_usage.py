@@ -172,8 +172,8 @@ class ReportTest(UsageCase):
     def test_a_set_cannot_make_a_quota_shared_by_an_omission(self):
         name = f"{self.name}-rated"
         self.client.set_quota(name, per_key=True, rates="5/m")
-        with self.assertRaisesRegex(LeaseholdError, "QUOTA_CONFLICT.* is per-key"):
-            self.client.set_quota(name, rates="5/m")
+        with self.assertRaisesRegex(LeaseholdError, "QUOTA_CONFLICT.* is per-key.* set per_key to True"):
+            self.client.set_quota(name, rates="5/m", allowances=[])
         self.client.set_quota(name, per_key=False, rates="5/m")
 
     def test_a_partial_reset_leaves_the_rest(self):

@@ -92,8 +92,9 @@ def field_of(option: str) -> str:
 
 def error_with_options(reply: Reply, kind: type) -> LeaseholdError:
     """The reply's error, which names the keyword arguments in `kind` instead of their fields."""
-    if reply.code == "INVALID_ARGUMENT":
+    if reply.code in ("INVALID_ARGUMENT", "QUOTA_CONFLICT"):
         options = {field_of(one): f"{one} (in ms)" if one in DURATIONS else one for one in kind.__annotations__}
+        options |= {"keepUsage": "keep_usage", "true": "True", "false": "False"}
         reply.body["detail"] = re.sub(
             rf"(?<!\S)(?:plans\.(\S+)\.)?({'|'.join(options)})(?=$|[ \[,;:])",
             lambda found: f"plans[{found[1]!r}][{options[found[2]]!r}]" if found[1] else options[found[2]],

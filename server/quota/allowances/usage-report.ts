@@ -7,6 +7,7 @@ import {
   type AssignmentsQuery,
   invalidArgument,
   LIMITS,
+  PERIODS,
   type Period,
   ProtocolError,
   periodsOf,
@@ -26,6 +27,8 @@ interface Cursor {
 
 const DROPPED =
   'a listed window expired, or the quota was deleted, after the first page; start over, or list only a longer period'
+
+const ALL_WINDOWS = { window: 'current', endedSinceMs: 0, atMs: Number.POSITIVE_INFINITY } as const
 
 /** A quota that is gone, or is no longer per-key, can be listed while its keys have any records. */
 function checkListable({ state }: Replica, name: string): void {
@@ -56,7 +59,8 @@ export function listUsage(replica: Replica, log: UsageLog, { name, ...query }: U
   const ids = state.listedWindows(name, { ...query, atMs })
   if (cursor !== null && ids.filter((id) => id <= cursor.lastWindow).length < cursor.windows)
     throw new ProtocolError('CURSOR_COMPACTED', DROPPED)
-  if (ids.length === 0 && query.endedSinceMs !== undefined && query.per !== null) checkCounted(replica, name, query.per)
+  const isEnded = query.endedSinceMs !== undefined || query.window === 'previous'
+  if (ids.length === 0 && isEnded && query.per !== null) checkCounted(replica, name, query.per)
   const { usage, next } = state.listUsage(name, { ...query, after, atMs })
   return {
     usage,
@@ -65,12 +69,21 @@ export function listUsage(replica: Replica, log: UsageLog, { name, ...query }: U
   }
 }
 
-/** An empty report of a period that is not counted would read as nothing to bill. */
+/** An empty report of ended windows would read as nothing to bill, so it needs a period that is counted, or still kept. */
 function checkCounted({ state }: Replica, name: string, per: Period): void {
   const spec = state.quotaSpec(name)
-  if (!spec?.perKey || periodsOf(spec).includes(per)) return
-  const detail = `${name} has no allowance per ${per}, so that usage is not counted: add one, or ask for another period`
-  throw new ProtocolError('INVALID_ARGUMENT', detail, { missing: 'allowance' })
+  const isKept = (one: Period): boolean => state.listedWindows(name, { ...ALL_WINDOWS, per: one }).length > 0
+  const counted = PERIODS.filter((one) => (spec !== undefined && periodsOf(spec).includes(one)) || isKept(one))
+  // A deleted or shared quota without usage no longer shows what it counted.
+  if (counted.includes(per) || (counted.length === 0 && !spec?.perKey)) return
+  const remedies = [
+    counted.length > 0 && `ask for the usage per ${counted.join(' or ')}`,
+    spec?.perKey && 'add an allowance, which counts only later takes',
+  ]
+  const detail = `${name} has no allowance per ${per}, so that usage is not counted`
+  throw new ProtocolError('INVALID_ARGUMENT', `${detail}: ${remedies.filter(Boolean).join(', or ')}`, {
+    missing: 'allowance',
+  })
 }
 
 function checkComplete({ state }: Replica, name: string, query: Omit<UsageQuery, 'name'> & Pick<Cursor, 'atMs'>): void {

@@ -83,7 +83,8 @@ claim('a delete keeps usage and plans, and accepts settles, unless keepUsage is 
 
 claim('a quota that becomes shared can be listed only if its keys have records', async (t, cluster) => {
   const { client, amounts, reserve } = await setUp(cluster)
-  const makeShared = () => cluster.until(client.setQuota('q', { bandwidths: ['1/s'], allowances: [], plans: {} }))
+  const shared = { perKey: false, bandwidths: ['1/s'], allowances: [], plans: {} } as const
+  const makeShared = () => cluster.until(client.setQuota('q', shared))
   await makeShared()
   t.match(await failure(amounts()), { code: 'INVALID_ARGUMENT', message: /not a per-key quota/ })
   await cluster.until(client.setQuota('q', { ...SPEC, rates: [] }))

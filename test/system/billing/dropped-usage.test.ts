@@ -56,14 +56,28 @@ t.test('a deleted quota is not found only if none of the usage that was asked fo
   await t.rejects(list({ endedSince: START }), { code: 'QUOTA_NOT_FOUND' })
 })
 
-t.test('a report of ended windows fails if their period is not counted, unless some are kept', async (t) => {
+t.test('a report of ended windows fails if their period is neither counted nor kept', async (t) => {
   const { cluster, client, list } = await start(t)
-  await t.rejects(list({ endedSince: START, per: 'day' }), {
-    code: 'INVALID_ARGUMENT',
-    message: /no allowance per day/,
-  })
-  t.same((await list({ endedSince: AFTER_JANUARY, per: 'month' })).usage, [], 'a counted period can be empty')
+  const uncounted = (message: RegExp) => ({ code: 'INVALID_ARGUMENT', message })
+  for (const windows of [{ endedSince: START }, { window: 'previous' }] as const)
+    await t.rejects(
+      list({ ...windows, per: 'day' }),
+      uncounted(/no allowance per day, .* usage per month, or add an allowance, which counts only later takes/),
+    )
+  const months = { endedSince: AFTER_JANUARY, per: 'month' } as const
+  t.same((await list(months)).usage, [], 'a counted period can be empty')
+  await cluster.until(client.admit('api', 'a', 7))
   await cluster.until(client.updateQuota('api', { rates: '1/s', removeAllowances: ['month'] }))
-  t.equal((await list({ endedSince: START, per: 'month' })).usage.length, 2)
-  await t.rejects(list({ endedSince: AFTER_JANUARY, per: 'month' }), { message: /no allowance per month/ })
+  t.same((await list(months)).usage, [], 'and so can a removed one, whose last window is yet to be billed')
+  await cluster.advanceTo(new Date('2031-03-02'))
+  t.match((await list(months)).usage, [{ key: 'a', billable: 7 }])
+  await cluster.advanceTo(new Date('2031-06-01'))
+  await t.rejects(list({ ...months, endedSince: new Date('2031-04-01') }), uncounted(/per month, .*: add an allowance/))
+})
+
+t.test('a report of a deleted quota fails if it kept only other periods', async (t) => {
+  const { cluster, client, list } = await start(t)
+  await cluster.until(client.deleteQuota('api'))
+  await t.rejects(list({ endedSince: START, per: 'day' }), { message: /no allowance per day, .* usage per month$/ })
+  t.same((await list({ endedSince: AFTER_JANUARY, per: 'month' })).usage, [])
 })

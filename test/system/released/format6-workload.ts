@@ -63,7 +63,12 @@ export async function useFormat6Changes(url: string, monthEnded?: Promise<void>)
     await request(url, 'PUT', `${quota}/keys/globex/anchor`, { anchor: 10 })
   }
   await request(url, 'DELETE', `${PRUNED}?keepUsage=true`)
-  await request(url, 'PUT', MADE_SHARED, { bandwidths: [{ tokens: 10, perMs: 1_000 }], allowances: [], plans: {} })
+  await request(url, 'PUT', MADE_SHARED, {
+    perKey: false,
+    bandwidths: [{ tokens: 10, perMs: 1_000 }],
+    allowances: [],
+    plans: {},
+  })
   await request(url, 'DELETE', `${ERASED}?keepUsage=false`)
 
   for (const number of [1, 2]) await acquireInSequence(url, number)

@@ -83,7 +83,8 @@ function read(node: YamlNode, reader: FieldReader): QuotaSpec | undefined {
   const checked = reader.failed ? undefined : reader.attempt(reader.at(), () => checkQuotaSpec(given.spec))
   if (checked === undefined) return undefined
   const spec = withoutAllowanceDefaults(checked)
-  stated.set(spec, { ...given, spec: checked, removedPlans, removedPeriods })
+  const omitsPerKey = reader.field('per-key') === undefined
+  stated.set(spec, { ...given, spec: checked, omitsPerKey, removedPlans, removedPeriods })
   return spec
 }
 

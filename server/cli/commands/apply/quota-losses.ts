@@ -13,7 +13,14 @@ import { isKnownTimeZone } from '../../io/zoned-time.js'
 import { readAssignments } from '../quota/assignments.js'
 import { type BillingWarning, billingWarnings, hasUsage, unbilledKeyProblems } from '../quota/billing.js'
 import { allowancesText } from '../quota/format.js'
-import { omitsPlans, omittedPeriods, omittedPlans, pairLimits, withExplicitForms } from '../quota/omissions.js'
+import {
+  omitsPlans,
+  omittedPeriods,
+  omittedPerKey,
+  omittedPlans,
+  pairLimits,
+  withExplicitForms,
+} from '../quota/omissions.js'
 import type { StatedQuota } from '../quota/spec.js'
 import type { PlanContext } from './changes.js'
 import { mapConcurrently } from './concurrently.js'
@@ -61,6 +68,8 @@ async function findProblems(
   const { timeZone } = after
   if (timeZone !== undefined && timeZone !== before?.timeZone && !isKnownTimeZone(timeZone))
     problems.push([`there is no time zone ${timeZone}; use an IANA name, such as Europe/Berlin`, 'time-zone'])
+  const needsPerKey = before && omittedPerKey(name, before, stated)
+  if (needsPerKey) return [...problems, [withExplicitForms(needsPerKey, 'file'), 'per-key']]
   const omissions = before === null ? [] : findOmissions(before, after, stated, warnings)
   if (omissions.length > 0) return [...problems, ...omissions]
   const records = before === null && after.perKey ? await readKeptRecords(http, name, stated, signal) : NO_RECORDS

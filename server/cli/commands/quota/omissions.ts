@@ -1,6 +1,7 @@
 /** The omissions that `quota set` and `apply` both refuse because they would stop billing, and their explicit forms. */
 import {
   billingRisks,
+  droppedPerKeyConflict,
   limitsOf,
   type Period,
   periodsOf,
@@ -12,6 +13,10 @@ import type { BillingWarning } from './billing.js'
 import type { StatedQuota } from './spec.js'
 
 export const omitsPlans = ({ spec, removesPlans }: StatedQuota): boolean => !removesPlans && limitsOf(spec).length === 1
+
+/** The refusal of an omitted per-key, as the API words it, or null. */
+export const omittedPerKey = (name: string, before: QuotaSpec, { spec, omitsPerKey }: StatedQuota): string | null =>
+  droppedPerKeyConflict({ name, spec, perKeyOmitted: omitsPerKey }, before)
 
 interface PairedLimits {
   /** Null for the quota's own limits. */
@@ -67,14 +72,14 @@ const FORMS: readonly (readonly [api: RegExp, flags: string, file: string])[] = 
   [
     /without perKey (.*): set perKey to true, (.*), set it to false/,
     'without --per-key $1: add it, $2, use "quota update" with --no-per-key',
-    '$&',
+    'without per-key $1: add "per-key: true", $2, write "per-key: false"',
   ],
   [/^(plans|allowances) omits(.*) an update/g, 'the flags omit$2 "quota update"', '$&'],
   [/the set omits/, 'the command omits', 'the file omits'],
   [
-    /a delete with keepUsage set to false/,
-    'running "quota delete NAME --erase-usage"',
-    'running "quota delete NAME --erase-usage"',
+    /^(\S+)(.*)a delete with keepUsage set to false/,
+    '$1$2running "quota delete $1 --erase-usage"',
+    '$1$2running "quota delete $1 --erase-usage"',
   ],
 ]
 

@@ -21,7 +21,7 @@ import { formatPairs, jsonLine } from '../../io/output.js'
 import { unlessInvalid, warnOfDropped } from '../update/dropped.js'
 import { type BillingWarning, billingWarnings, unbilledFlag, unbilledKeyProblems } from './billing.js'
 import { allowancesText, describeQuota, type QuotaBody, quotaPath } from './format.js'
-import { omitsPlans, omittedPeriods, omittedPlans, pairLimits, withExplicitForms } from './omissions.js'
+import { omitsPlans, omittedPeriods, omittedPerKey, omittedPlans, pairLimits, withExplicitForms } from './omissions.js'
 import { noneChecks, type StatedQuota, specChecks, specFlags, specOf, statedByFlags } from './spec.js'
 import { buildUpdate, flagOf, removalFlag } from './update-flags.js'
 import { printWarnings } from './warnings.js'
@@ -64,8 +64,7 @@ export const set = command({
     if (problems.length > 0) throw new CliError(EXIT.rejected, `${problems.join('\nleasehold: ')}. Nothing was changed`)
 
     const plans = resendsPlans && before ? shownSpec(before).plans : keepPlans ? undefined : stated.spec.plans
-    // The flags cannot state that the quota is shared.
-    const body = { ...stated.spec, perKey: stated.spec.perKey || undefined, plans }
+    const body = { ...stated.spec, perKey: stated.omitsPerKey ? undefined : true, plans }
     const response = await http
       .request<Body<'QuotaSetResponse'>>(
         idempotent({ method: 'PUT', path: quotaPath(name), headers: conditionHeaders(version), body }),
@@ -105,7 +104,7 @@ function omissionProblems(
   stated: StatedQuota,
   billing: readonly BillingWarning[],
 ): string[] {
-  const needsPerKey = perKeyConflict(name, after)
+  const needsPerKey = omittedPerKey(name, before, stated) ?? perKeyConflict(name, after)
   if (needsPerKey !== null) return [withExplicitForms(needsPerKey, 'flags')]
   const problem = (omitted: string, effect: string, flag: readonly (string | undefined)[]): string =>
     `omitting ${omitted} would ${effect}; add it, or change only what you name with "leasehold quota update ${name}", where --${flag.join(' ')} removes it`

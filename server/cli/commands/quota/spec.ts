@@ -124,6 +124,8 @@ export const specFlags = {
 export interface StatedQuota {
   /** It omits the `allowances` and the `timeZone` that are not stated. */
   readonly spec: QuotaSpec
+  /** Only a file can state that a quota is shared. */
+  readonly omitsPerKey: boolean
   /** Whether it states `none` for all plans. */
   readonly removesPlans: boolean
   readonly removedPlans: readonly string[]
@@ -156,7 +158,8 @@ export function statedByFlags(settings: Settings<typeof specFlags>): StatedQuota
     keys: settings.key.map(parseKeyOverride),
     plans: Object.fromEntries(plans),
   }
-  return { spec, removesPlans: settings.plan.includes(NONE), removedPlans: [], removedPeriods: [] }
+  const removesPlans = settings.plan.includes(NONE)
+  return { spec, omitsPerKey: !spec.perKey, removesPlans, removedPlans: [], removedPeriods: [] }
 }
 
 type NoneSettings = Partial<Pick<Settings<typeof specFlags>, 'allowance' | 'plan' | 'plan-allowance'>>

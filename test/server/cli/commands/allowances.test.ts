@@ -34,8 +34,10 @@ plan       off allowance 0/day 0/week
     /; the allowance 100000\/month of plan pro\n$/,
   )
   const omissions: [flags: string, err: RegExp][] = [
+    ['--rate 1/s', /api is per-key, and without --per-key .*: add it, .* --no-per-key/],
+    ['--rate 1/s --allowance none --plan none', /api is per-key, and without --per-key/],
     [
-      '--rate 1/s',
+      '--rate 1/s --parent all',
       /api has allowances and plans, which need --per-key: add it, .* pass --allowance none and --plan none/,
     ],
     ['--per-key --rate 60/d --plan pro=600/d', /omitting the plan off would .* --remove-plan off/],
@@ -161,10 +163,17 @@ pools: {}
     plans: {pro: {rate: 9/s, allowance: none}, fast: none, bulk: none}}}`
   t.match(await apply('quotas: {}', '--prune', 'api', '--strict'), { code: 2, err: /stops counting usage/ })
   t.match(await apply(stating), { code: 0, err: /stops counting usage per month/ })
-  t.match(await apply('quotas: {api: {rate: 1/s}}'), { code: 2, err: /write "allowance: none"\n.*or "plans: {}"\n/ })
+  const shared = 'quotas: {api: {per-key: false, rate: 1/s}}'
+  t.match(await apply(shared), { code: 2, err: /write "allowance: none"\n.*or "plans: {}"\n/ })
   const plain = 'quotas: {api: {per-key: true, rate: 1/s, allowance: none, plans: {}}}'
   t.equal((await apply(plain)).code, 0)
   t.equal((await apply(plain)).out, 'no changes\n')
+  for (const field of ['', 'per-key: null, '])
+    t.match(await apply(`quotas: {api: {${field}rate: 1/s}}`), {
+      code: 2,
+      err: /without per-key .*: add "per-key: true", .* write "per-key: false"/,
+    })
+  t.match(await apply(shared), { code: 0, out: /1 updated/ })
   const problems: [fields: string, problem: RegExp][] = [
     ['rate: 5/month', /use allowance: 5\/month/],
     ['rate: 1/s, plans: {a: 5/month}', /plans.a "5\/month" is not a rate/],

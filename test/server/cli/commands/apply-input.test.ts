@@ -117,7 +117,7 @@ t.test('removing a plan that keys are assigned to must be stated, and --strict r
       ["constructor has 1 assigned key; removing it leaves them at the quota's own limits"],
     ],
     [
-      'quotas: {users: {rate: 1/s, plans: {}}}',
+      'quotas: {users: {rate: 1/s, per-key: false, plans: {}}}',
       ['pro has 2 assigned keys; turning off', 'constructor has 1 assigned key; turning off'],
     ],
     [

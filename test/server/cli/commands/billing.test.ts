@@ -63,7 +63,6 @@ const CASES: Case[] = [
   },
   {
     update: '--no-per-key --remove-allowance day --remove-plan pro --remove-plan max',
-    set: '--rate 900/s --allowance none --plan none',
     fields: 'per-key: false, allowance: [], plans: {}',
     warning: /warning: quota api: turning off per-key stops counting usage for 1 key; what is recorded stays/,
     risks: [
@@ -108,7 +107,7 @@ t.test('a deleted quota returns only with what its kept records need', async (t)
   })
   t.match(await run('quota set api --per-key --rate 1/s'), {
     code: 1,
-    err: /pass --allowance none and --plan none, .*--erase-usage/,
+    err: /pass --allowance none and --plan none, .*"quota delete api --erase-usage"/,
   })
   t.match(await apply(fileWith('per-key: true'), '--dry-run'), {
     code: 2,

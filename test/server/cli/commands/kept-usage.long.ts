@@ -52,7 +52,7 @@ t.test('a pruned quota keeps its records until it is deleted', async (t) => {
   await apply(FILE)
   t.strictSame([await csvRows('--previous'), state.keyAnchor('api', 'other')], [january, 5])
 
-  await apply('quotas: {api: {rate: 1/s, allowance: none, plans: {}}}')
+  await apply('quotas: {api: {per-key: false, rate: 1/s, allowance: none, plans: {}}}')
   const [change] = JSON.parse((await apply(...PRUNE, '--json')).out).changes
   t.strictSame(change.kept, { usage: 1, plans: 1, anchors: 1 }, 'a shared quota keeps what it had as a per-key one')
   await apply(FILE)

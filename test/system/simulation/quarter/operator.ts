@@ -158,7 +158,7 @@ export class Operator {
         case 'prune':
           return this.#client.deleteQuota(quota)
         case 'no longer per-key':
-          return this.#client.setQuota(quota, { bandwidths: ['1000000/s'], allowances: [], plans: {} })
+          return this.#client.setQuota(quota, { perKey: false, bandwidths: ['1000000/s'], allowances: [], plans: {} })
         case 'rename':
           return this.#rename(quota, `${quota}-v2`)
       }

@@ -132,15 +132,20 @@ for (const format of [SERVED_FORMAT, KEPT_PLANS_FORMAT]) {
       t.match(await call('PUT retried', RAISED, keyed('all')), { code: 'IDEMPOTENCY_MISMATCH' })
     })
 
-    t.test('a set without perKey is refused, unless it removes the allowances and the plans', async (t) => {
+    t.test('a set makes a quota shared only if it states that, and removes the allowances and the plans', async (t) => {
       await bill('shared')
+      const emptied = { ...rate(1), allowances: [], plans: {} }
+      const ifMatch = { 'if-match': `"${(await call('GET shared')).version}"` }
+      for (const [body, headers] of [[rate(1)], [emptied], [emptied, ifMatch]])
+        t.match(await call('PUT shared', body, headers), conflict(/^shared is per-key, .* set it to false$/))
+      const shared = { ...rate(1), perKey: false }
       t.match(
-        await call('PUT shared', rate(1)),
+        await call('PUT shared', shared),
         conflict(/set perKey to true, .* allowances to \[\] and plans to \{\}$/),
       )
-      t.match(await call('PUT shared', { ...rate(1), allowances: [] }), conflict(/has plans, .* set plans to \{\}$/))
-      t.match(await call('PUT shared', { ...rate(1), plans: {} }), conflict(/has allowances, .* allowances to \[\]$/))
-      t.match(await call('PUT shared', { ...rate(1), allowances: [], plans: {} }), { status: 200, perKey: false })
+      t.match(await call('PUT shared', { ...shared, allowances: [] }), conflict(/has plans, .* set plans to \{\}$/))
+      t.match(await call('PUT shared', { ...shared, plans: {} }), conflict(/has allowances, .* allowances to \[\]$/))
+      t.match(await call('PUT shared', { ...emptied, perKey: false }), { status: 200, perKey: false })
     })
 
     t.test('a list of plans cannot drop one that may be in use', async (t) => {
