@@ -8,7 +8,8 @@ import { promisify } from 'node:util'
 
 /** The first release with Compose 2. */
 const DEBIAN = 'trixie'
-const PACKAGES = 'linux-image-cloud-amd64,systemd-sysv,dbus,docker.io,docker-cli,docker-compose,apparmor,curl,openssl'
+const PACKAGES =
+  'linux-image-cloud-amd64,systemd-sysv,dbus,docker.io,docker-cli,docker-compose,apparmor,curl,openssl,libatomic1'
 const CACHE = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'leasehold-guest')
 
 const run = (program: string, ...args: string[]) => promisify(execFile)(program, args, { maxBuffer: 2 ** 26 })
