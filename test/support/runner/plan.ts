@@ -19,7 +19,7 @@ export const VIRTUAL = ['system/simulation/', 'server/machine/']
 /** The long tests that start so many programs at once that they and any other job would starve each other. */
 export const SATURATING = ['system/conformance/']
 /** The tests that download packages. */
-export const DOWNLOADING = ['packaging/']
+export const DOWNLOADING = ['packaging/', 'system/guest/', 'system/repo/dockerfile.soak.ts']
 /** These start first, in this order, so that a run does not end with one long job on an idle machine. */
 export const SLOWEST = [
   'python/',
