@@ -426,7 +426,8 @@ export class Client extends LeaseClient {
    * Lists the usage that a quota's allowances have counted, ordered by key. All pages of a listing show the
    * same windows, even if one ends meanwhile. Each row, and each of its `plans`, has the `billable` tokens.
    *
-   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `INVALID_ARGUMENT` for a shared quota that has no records of keys.
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `INVALID_ARGUMENT` for a shared quota that has no records of keys,
+   * and for ended windows of a period that is not counted.
    * `USAGE_DROPPED`, with `completeSince`, if a window that was asked for had usage and is no longer kept.
    * @example
    * ```ts

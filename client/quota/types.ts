@@ -369,7 +369,8 @@ export interface QuotaItem {
 /**
  * A quota's specification for `setQuota()`. Omitted fields default to `parent: null`, `weight: 1`, `guaranteedPercent:
  * 0`, `borrow: true`, `initial: null` (full), `perKey: false`, `shadow: false`, `whenUnavailable: 'deny'` and no
- * `keys`. Omitted `plans`, `allowances` and `timeZone` are kept; `{}` and `[]` remove the first two. A new quota has none,
+ * `keys`. A quota that is per-key must state `perKey`.
+ * Omitted `plans`, `allowances` and `timeZone` are kept; `{}` and `[]` remove the first two. A new quota has none,
  * and is in UTC.
  */
 export interface QuotaSpecInput extends PlanInput, Optional<Omit<QuotaSpec, keyof PlanInput | 'plans'>> {

@@ -97,9 +97,9 @@ export function checkSet(set: GivenSet, stored: StoredQuota): QuotaSpec {
   return after
 }
 
-/** Naming a parent states the change, because a per-key quota can have none. */
-export function droppedPerKeyConflict({ name, spec, perKeyOmitted }: GivenSet, before?: QuotaSpec): string | null {
-  if (!before?.perKey || !perKeyOmitted || spec.parent !== null) return null
+/** Describes why the set must state `perKey`, or returns null. */
+export function droppedPerKeyConflict({ name, perKeyOmitted }: GivenSet, before?: QuotaSpec): string | null {
+  if (!before?.perKey || !perKeyOmitted) return null
   return (
     `${name} is per-key, and without perKey every take with a key would fail: set perKey to true, ` +
     'or to make the quota shared, set it to false'

@@ -499,7 +499,8 @@ class Quota:
     ) -> Iterator[Usage]:
         """Yields each key's usage, ordered by key. It reads in pages, which all show the same windows.
 
-        Raises `UsageDroppedError` if a window that was asked for had usage, and is no longer kept.
+        Raises `UsageDroppedError` if a window that was asked for had usage, and is no longer kept, and
+        INVALID_ARGUMENT for ended windows of a period that is not counted.
 
         Args:
             window: Each key's "current" window, which is the default, or its "previous" one.

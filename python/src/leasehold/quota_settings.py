@@ -90,16 +90,28 @@ def field_of(option: str) -> str:
     )
 
 
+_CONFLICT_PHRASES = {
+    "without perKey": "without per_key",
+    "need perKey": "need per_key",
+    "set perKey to true": "set per_key to True",
+    "set it to false": "set it to False",
+    "keepUsage set to false": "keep_usage=False",
+}
+
+
 def error_with_options(reply: Reply, kind: type) -> LeaseholdError:
     """The reply's error, which names the keyword arguments in `kind` instead of their fields."""
-    if reply.code in ("INVALID_ARGUMENT", "QUOTA_CONFLICT"):
+    if reply.code == "INVALID_ARGUMENT":
         options = {field_of(one): f"{one} (in ms)" if one in DURATIONS else one for one in kind.__annotations__}
-        options |= {"keepUsage": "keep_usage", "true": "True", "false": "False"}
         reply.body["detail"] = re.sub(
             rf"(?<!\S)(?:plans\.(\S+)\.)?({'|'.join(options)})(?=$|[ \[,;:])",
             lambda found: f"plans[{found[1]!r}][{options[found[2]]!r}]" if found[1] else options[found[2]],
             str(reply.body.get("detail")),
         )
+    elif reply.code == "QUOTA_CONFLICT":
+        # Only whole phrases, because the detail also has the names of the quota and its plans.
+        for phrase, reworded in _CONFLICT_PHRASES.items():
+            reply.body["detail"] = str(reply.body.get("detail")).replace(phrase, reworded)
     return reply.error()
 
 

@@ -74,8 +74,9 @@ function checkCounted({ state }: Replica, name: string, per: Period): void {
   const spec = state.quotaSpec(name)
   const isKept = (one: Period): boolean => state.listedWindows(name, { ...ALL_WINDOWS, per: one }).length > 0
   const counted = PERIODS.filter((one) => (spec !== undefined && periodsOf(spec).includes(one)) || isKept(one))
-  // A deleted or shared quota without usage no longer shows what it counted.
-  if (counted.includes(per) || (counted.length === 0 && !spec?.perKey)) return
+  if (counted.includes(per)) return
+  // Only its usage shows what a deleted or shared quota counted, so one without any may have counted every period.
+  if (!spec?.perKey && (counted.length === 0 || state.lastDroppedWindow(name, { ...ALL_WINDOWS, per }) !== null)) return
   const remedies = [
     counted.length > 0 && `ask for the usage per ${counted.join(' or ')}`,
     spec?.perKey && 'add an allowance, which counts only later takes',

@@ -93,6 +93,10 @@ export async function twoMonths(t: Test, fixture: ConsoleFixture): Promise<void>
   await page.unrouteAll()
 
   await page.getByRole('combobox', { name: 'Window' }).selectOption('Previous')
+  await page.getByRole('combobox', { name: 'Period' }).selectOption('Day')
+  await page.getByText('This period is not counted').waitFor()
+  t.equal(await page.getByRole('button', { name: 'Download CSV' }).count(), 0)
+  await page.getByRole('combobox', { name: 'Period' }).selectOption('All periods')
   await page.getByRole('searchbox').fill('acme')
   await page.waitForURL(/key=acme/)
   await rows.getByText('Jan 15 – Feb 14, 2031').waitFor()

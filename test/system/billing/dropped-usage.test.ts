@@ -81,3 +81,10 @@ t.test('a report of a deleted quota fails if it kept only other periods', async 
   await t.rejects(list({ endedSince: START, per: 'day' }), { message: /no allowance per day, .* usage per month$/ })
   t.same((await list({ endedSince: AFTER_JANUARY, per: 'month' })).usage, [])
 })
+
+t.test('the completeSince of a deleted quota succeeds, although no window of that period is left', async (t) => {
+  const { cluster, client, list } = await start(t, ['1000/month', '500/day'])
+  await cluster.until(client.deleteQuota('api'))
+  const { completeSince } = await list({ endedSince: START, per: 'day' }).catch((error) => error)
+  t.same((await list({ endedSince: completeSince, per: 'day' })).usage, [])
+})

@@ -110,8 +110,8 @@ export const outcomeMutants: readonly Mutant[] = [
   {
     name: 'outcomes: deleting a record removes its window',
     violates: 'deleting a record never changes who may run',
-    find: 'if (!isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
-    replace: 'if (!record.running || !isNeeded || state.meta.row.format < RUNS_FORMAT) outcomes.remove(record)',
+    find: 'if (!isNeeded || format < RUNS_FORMAT) outcomes.remove(record)',
+    replace: 'if (!record.running || !isNeeded || format < RUNS_FORMAT) outcomes.remove(record)',
     tests: RECENT_RUNS,
   },
   {

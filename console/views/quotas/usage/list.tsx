@@ -58,7 +58,11 @@ export function UsageList({ name, quota, params }: Props): JSX.Element {
   }
   const poll = usePoll(resourceOf({ after }), { intervalMs: INTERVAL_MS, load })
   const completeSince = poll.error?.completeSince
+  const isUncounted = poll.error?.missing === 'allowance'
   const zone = zoneOf(quota?.timeZone)
+  const missing = isUncounted
+    ? (['INVALID_ARGUMENT', <Uncounted per={per} />] as const)
+    : (['USAGE_DROPPED', completeSince && <Dropped {...{ completeSince, per, zone }} />] as const)
   const fileName = [name, 'usage', windows.id, since && `since-${since}`, per, key].filter(Boolean).join('-')
   return (
     <>
@@ -90,11 +94,13 @@ export function UsageList({ name, quota, params }: Props): JSX.Element {
         </div>
       </section>
       <Card title="Usage by key" note={`In tokens. Dates are in ${zone.name}`}>
-        {completeSince === undefined && <Download key={query(filters)} {...{ name, filters, fileName, zone }} />}
+        {completeSince === undefined && !isUncounted && (
+          <Download key={query(filters)} {...{ name, filters, fileName, zone }} />
+        )}
         {completeSince === undefined && since !== undefined && (
           <Notice tone="info">Only windows that ended after {formatDroppedEnd(since, zone)} are included.</Notice>
         )}
-        <Loaded poll={poll} missing={['USAGE_DROPPED', completeSince && <Dropped {...{ completeSince, per, zone }} />]}>
+        <Loaded poll={poll} missing={missing}>
           {({ usage, next }) =>
             usage.length > 0 ? (
               <Rows {...{ name, zone }} rows={usage} quota={windows.id === 'current' ? quota : null} />
@@ -107,6 +113,10 @@ export function UsageList({ name, quota, params }: Props): JSX.Element {
       </Card>
     </>
   )
+}
+
+function Uncounted({ per }: { per: string | undefined }): JSX.Element {
+  return <Empty title="This period is not counted">The quota has no allowance per {per}. Select another period.</Empty>
 }
 
 function Dropped(props: { completeSince: string; per: string | undefined; zone: Zone }): JSX.Element {

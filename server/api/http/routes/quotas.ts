@@ -65,7 +65,7 @@ function writeRoutes(app: App, context: Context): void {
         responseHeaders: ['ETag'],
         summary: 'Create a quota or replace its settings',
         description:
-          'Omitted fields take their defaults, except that allowances, timeZone and plans keep their stored values. With If-Match, omitted plans are removed.',
+          'Omitted fields take their defaults, except that allowances, timeZone and plans keep their stored values. With If-Match, omitted plans are removed. For a quota that is per-key, perKey is required.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,

@@ -29,7 +29,7 @@ export const apply = command({
   needsWholeOutput: true,
   notes: [
     'FILE may be a directory of .yaml, .yml and .json files, or - for standard input.',
-    'Omitted fields are reset to their defaults. A file is refused if that would stop billing.',
+    'Omitted fields are reset to their defaults. A file is refused if that would stop billing, or turn off per-key.',
     '--prune NAME/ covers only the names under it, and NAME* every name that starts with NAME.',
     '--prune keeps the usage, assigned plans and anchors of a quota, as "quota delete" does.',
     'If any file has a problem, it changes nothing and exits 2.',

@@ -2,7 +2,6 @@
 import {
   checkQuotaSpec,
   DEFAULT_TIME_ZONE,
-  perKeyConflict,
   type QuotaSpec,
   quotaSettingChanges,
   ratesOf,
@@ -104,7 +103,7 @@ function omissionProblems(
   stated: StatedQuota,
   billing: readonly BillingWarning[],
 ): string[] {
-  const needsPerKey = omittedPerKey(name, before, stated) ?? perKeyConflict(name, after)
+  const needsPerKey = omittedPerKey(name, before, stated)
   if (needsPerKey !== null) return [withExplicitForms(needsPerKey, 'flags')]
   const problem = (omitted: string, effect: string, flag: readonly (string | undefined)[]): string =>
     `omitting ${omitted} would ${effect}; add it, or change only what you name with "leasehold quota update ${name}", where --${flag.join(' ')} removes it`

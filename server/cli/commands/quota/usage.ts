@@ -96,7 +96,7 @@ export const usage = command({
       const why = `${name} has no allowance${per ? ` per ${per}` : ''}, so that usage is not counted`
       throw new CliError(EXIT.rejected, counted!.length === 0 ? why : `${why}; use --per ${counted!.join(' or ')}`)
     }
-    const pages = explainDrops(usagePages(http, name, query, io.signal), name, per === undefined ? counted : null)
+    const pages = explainRefusals(usagePages(http, name, query, io.signal), name, per === undefined ? counted : null)
     await printReport(pages, inspect, format, io, csv)
 
     if (counted === null) warn(`${name} was deleted or is no longer per-key; this is the usage that it kept, in UTC`)
@@ -106,14 +106,15 @@ export const usage = command({
   },
 })
 
-/** Words USAGE_DROPPED with flags. `periods` are those that the report mixes, of which the longest is kept longest. */
-async function* explainDrops(pages: AsyncIterable<Page>, name: string, periods: readonly Period[] | null) {
+/** Words the server's refusals with flags. `periods` are those that the report mixes, of which the longest is kept longest. */
+async function* explainRefusals(pages: AsyncIterable<Page>, name: string, periods: readonly Period[] | null) {
   try {
     yield* pages
   } catch (error) {
+    const { exitCode, message, body } = error as CliError
+    if (isUncounted(error)) throw new CliError(exitCode, message.replace('ask for the usage per', 'use --per'), body)
     const since = completeSinceOf(error)
     if (since === undefined) throw error
-    const { exitCode, body } = error as CliError
     const longer = periods !== null && periods.length > 1 ? `, or list only --per ${periods.at(-1)}` : ''
     const remedy = `the report is complete from ${since}, so use --since ${since}${longer}`
     throw new CliError(exitCode, `some of this usage of ${name} is no longer kept (USAGE_DROPPED); ${remedy}`, body)
@@ -123,12 +124,14 @@ async function* explainDrops(pages: AsyncIterable<Page>, name: string, periods: 
 const completeSinceOf = (error: unknown): string | undefined =>
   error instanceof CliError && error.body?.code === 'USAGE_DROPPED' ? error.body.completeSince : undefined
 
+const isUncounted = (error: unknown): boolean => error instanceof CliError && error.body?.missing === 'allowance'
+
 /** Yields nothing for a period that the quota does not count. */
 async function* unlessUncounted(pages: AsyncIterable<Page>): AsyncGenerator<Page> {
   try {
     yield* pages
   } catch (error) {
-    if (!(error instanceof CliError && error.body?.missing === 'allowance')) throw error
+    if (!isUncounted(error)) throw error
   }
 }
 

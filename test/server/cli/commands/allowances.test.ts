@@ -19,6 +19,10 @@ plan       off allowance 0/day 0/week
   const { out, err } = await run(`${SET} ${LIMITS} --plan-allowance off=0/day --plan-allowance off=0/week`)
   t.same([out.slice(out.indexOf('rate')), err], [shown, ''])
   t.equal(await ok('quota get api'), out)
+  t.match(await run('quota usage api --previous --per hour'), {
+    code: 1,
+    err: /no allowance per hour, .*: use --per day/,
+  })
   await ok('quota set rated --per-key --rate 5/m')
   t.match(await run('quota set rated --rate 6/m'), { code: 1, err: /without --per-key .*: add it, .* --no-per-key/ })
   await ok('quota update rated --no-per-key')
@@ -36,10 +40,7 @@ plan       off allowance 0/day 0/week
   const omissions: [flags: string, err: RegExp][] = [
     ['--rate 1/s', /api is per-key, and without --per-key .*: add it, .* --no-per-key/],
     ['--rate 1/s --allowance none --plan none', /api is per-key, and without --per-key/],
-    [
-      '--rate 1/s --parent all',
-      /api has allowances and plans, which need --per-key: add it, .* pass --allowance none and --plan none/,
-    ],
+    ['--rate 1/s --parent all', /api is per-key, and without --per-key/],
     ['--per-key --rate 60/d --plan pro=600/d', /omitting the plan off would .* --remove-plan off/],
     ['--per-key --allowance 5/month', /omitting the rate 60\/d would leave no rate limit; .* --remove-rate d/],
     [

@@ -262,9 +262,9 @@ t.test('a retry of a set matches after the format has risen', async (t) => {
 t.test('a set cannot make a per-key quota shared by an omission', async (t) => {
   const { call } = await start(t, SERVED_FORMAT)
   await call('PUT all', rate(9))
-  for (const stated of [{ perKey: false }, { parent: 'all' }]) {
+  for (const shared of [rate(5), { ...rate(5), parent: 'all' }]) {
     await call('PUT rated', RAISED)
-    t.match(await call('PUT rated', rate(5)), conflict(/rated is per-key, .* set perKey to true/))
-    t.match(await call('PUT rated', { ...rate(5), ...stated }), { status: 200, perKey: false })
+    t.match(await call('PUT rated', shared), conflict(/rated is per-key, .* set perKey to true/))
+    t.match(await call('PUT rated', { ...shared, perKey: false }), { status: 200, perKey: false })
   }
 })
