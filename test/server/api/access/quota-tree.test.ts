@@ -49,7 +49,7 @@ t.test('a tenant changes its own quotas, and cannot take them out from under a p
         spec === null ? undefined : { ...QUOTA, ...spec },
       )
       t.equal(status, allowed.includes(who) ? 200 : 403, `${who}: ${what}`)
-      if (status === 200) await fixture.asAdmin(`PUT ${path(name)}`, { ...QUOTA, ...tree[name] })
+      if (status === 200) await fixture.asAdmin(`PUT ${path(name)}`, { ...QUOTA, perKey: false, ...tree[name] })
       else if (allowed === 'owner') t.notMatch(text, /org/, 'the parent is not named')
     }
 })
