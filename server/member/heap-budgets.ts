@@ -27,12 +27,12 @@ const MIB = 1_048_576
 const SPARE = 1 + INTAKE_LIMITS.spareEntriesShare
 
 export const HEAP = {
-  /** Code, also once it is optimized, the recent log entries, and the tables that have a small fixed size. */
-  fixedBytes: 32 * MIB,
+  /** Code, and the tables that have a small fixed size. */
+  fixedBytes: 28 * MIB,
   /** Left free for the garbage collector. V8 gives up if collections of a nearly full heap take most of the time. */
   collectorShare: 1 / 6,
   /** A heap whose rest would be smaller than `restBytesWanted` leaves only this much free. */
-  collectorMin: { bytes: 12 * MIB, share: 0.025 },
+  collectorMin: { bytes: 16 * MIB, share: 0.025 },
   /** Below this size, the rest grows at the expense of `collectorShare`. */
   restBytesWanted: 232 * MIB,
   /** The state gets `stateShare` of the heap beyond this. */
