@@ -68,7 +68,6 @@ const FORMS: readonly (readonly [api: RegExp, flags: string, file: string])[] = 
   [/plans\.(\S+)\.allowances to \[\]/g, '--plan-allowance $1=none', '"allowance: none" in plans.$1'],
   [/allowances to \[\]/g, '--allowance none', '"allowance: none"'],
   [/plans to \{\}/g, '--plan none', '"plans: {}"'],
-  [/need perKey: set perKey to true/, '$&', 'need per-key: set it to true'],
   [
     /without perKey (.*): set perKey to true, (.*), set it to false/,
     'without --per-key $1: add it, $2, use "quota update" with --no-per-key',
