@@ -139,6 +139,8 @@ const outlasts = (event: ClusterEvent, feature: Feature, option: 'timeoutMs' | '
     const apis = await startAll(driver, test, KINDS[feature], { limit: { [option]: LONG_MS } })
     const requests = Array.from({ length: WAITERS }, () => ({ cost: 1 }))
     const { sent } = await test.during(async () => {
+      // Until it steps down, the leader admits takes from a rate without a wait, and its successor may forget them.
+      if (event === 'lostQuorum' && feature === 'rate') await untilLeaderStepsDown(test.testbed)
       const sent = byKind(apis, async (api) => (await api.sendAll(requests)).map(({ status }) => status))
       sent.catch(() => {})
       // Long enough for retries, and for a member to report that it has no leader.
