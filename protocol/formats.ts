@@ -169,5 +169,8 @@ export const TRIM_TIME_FORMAT = 9
 /** Sends the settle of an estimate to a plan that has reserved it, if the take's date leads to another. */
 export const FOUND_ESTIMATE_FORMAT = 9
 
+/** Stores in a reservation the latest attempt that got it, so that a full refund fences all earlier ones. */
+export const LATEST_ATTEMPT_FORMAT = 9
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

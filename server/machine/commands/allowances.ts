@@ -46,7 +46,7 @@ import type { RequestRecord } from '../idempotency/record.js'
 import { ok, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
-import { isSettled, openReservation, reservationOf, settleReservation } from './reservations.js'
+import { isSettled, noteReplayedAttempt, openReservation, reservationOf, settleReservation } from './reservations.js'
 import { noSuch, replayChange, succeeded } from './versioned.js'
 
 type TokensByPeriod = { [Per in Period]?: number }
@@ -126,9 +126,10 @@ function refuse({ recentTakes }: State, command: UsageTake, outcome: Partial<Usa
   return replyWith(outcome)
 }
 
-function replay(state: State, take: Fingerprint, earlier: ChargedTake): Reply {
+function replay(state: State, take: UsageTake, earlier: ChargedTake): Reply {
   const { recentTakes, meta } = state
   if (meta.row.format >= USAGE_REVERSAL_FORMAT) recentTakes.setReplays(take, recentTakes.replaysOf(take) + 1)
+  noteReplayedAttempt(state, take)
   return replayed(earlier, reservationOf(state, take))
 }
 

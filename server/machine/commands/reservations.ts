@@ -4,7 +4,7 @@
  * Invariant: an estimate is refunded exactly once, by whichever of its settle and its expiry removes the row. A settle
  * that finds no row refunds nothing: before the TTL has passed it is a repeat, and afterward it charges the actual cost.
  */
-import { PERIODS, type Period, type ReservationRef, type UsageItem } from '@leasehold/protocol'
+import { LATEST_ATTEMPT_FORMAT, PERIODS, type Period, type ReservationRef, type UsageItem } from '@leasehold/protocol'
 import type { Fingerprint } from '../allowances/recent-requests.js'
 import type { OpenReservation, Reservation } from '../allowances/reservations.js'
 import { settled, totalOf } from '../allowances/tally.js'
@@ -40,6 +40,15 @@ export function reservationOf({ recentTakes, reservations }: State, take: Finger
   if (latest === null) return undefined
   const { plan = null, periods = 0 } = reservations.get(latest.id) ?? {}
   return { ...latest, plan, periods }
+}
+
+/** Call when a take is replayed. Its caller has given up every earlier attempt, so `close` must fence those too. */
+export function noteReplayedAttempt({ recentTakes, reservations, meta }: State, take: OpenReservation['take']): void {
+  const latest = meta.row.format >= LATEST_ATTEMPT_FORMAT ? recentTakes.reservationOf(take) : null
+  const open = latest && reservations.get(latest.id)
+  if (!open || open.take.attempt >= take.attempt) return
+  reservations.remove(open.id)
+  reservations.add({ ...open, take: { ...open.take, attempt: take.attempt } })
 }
 
 function findOpen({ reservations }: State, { id, quota, key }: Reservation): OpenReservation | null {

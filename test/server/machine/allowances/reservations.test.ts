@@ -1,6 +1,6 @@
 /** Reservations with a TTL: each estimate is refunded once, and each cost goes to the window and plan of its take. */
 import { deepStrictEqual } from 'node:assert'
-import { OP, RESERVATION_FORMAT, type UsageAdjust, type UsageOutcome } from '@leasehold/protocol'
+import { LATEST_ATTEMPT_FORMAT, OP, RESERVATION_FORMAT, type UsageAdjust, type UsageOutcome } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
 import t from '#tap'
 import { scaled } from '../../../support/effort.js'
@@ -16,8 +16,8 @@ const SPEC = {
 }
 
 class Reserver extends AllowanceFixture {
-  constructor(limits: Partial<MachineLimits> = {}, spec: object = SPEC) {
-    super(limits, ['n1'], RESERVATION_FORMAT)
+  constructor(limits: Partial<MachineLimits> = {}, spec: object = SPEC, format = RESERVATION_FORMAT) {
+    super(limits, ['n1'], format)
     this.do(setKeyed('q', spec))
   }
 
@@ -208,6 +208,24 @@ t.test('an earlier attempt that arrives after a settle of 0, or after the expiry
     t.same([send(1).outcome, f.used('k')], ['superseded', 0])
     t.same([send(2).outcome, f.used('k')], ['done', 4], 'a caller can still use its idempotency key again')
   }
+})
+
+t.test('nor does one that follows the charged attempt, if a later one was answered', async (t) => {
+  function usedAfterLateAttempt(format: number, isSettled: boolean): number {
+    const f = new Reserver({}, SPEC, format)
+    const send = (attempt: number): UsageOutcome =>
+      f.outcome(take([f.item('k', 4)], { estimate: true, ttlMs: 1_000, id: 7, check: 7, attempt }))
+    send(1)
+    f.reload()
+    const [answered] = [3, 1].map(send)
+    f.reload()
+    if (isSettled) f.settle(answered!, 0)
+    else f.pass(1_000)
+    send(2)
+    return f.used('k')
+  }
+  for (const isSettled of [true, false]) t.equal(usedAfterLateAttempt(LATEST_ATTEMPT_FORMAT, isSettled), 0)
+  t.equal(usedAfterLateAttempt(LATEST_ATTEMPT_FORMAT - 1, true), 4, 'format 8 replays as it was written')
 })
 
 t.test('a period that was not counted at the take is not refunded', async (t) => {
