@@ -5,6 +5,7 @@ import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { send } from '../server/api/gateway/send.js'
+import { isListening } from '../support/listen.js'
 import { scratch } from '../support/process.js'
 import { nginxTempPaths } from '../support/system/nginx.js'
 import { freePorts } from '../support/system/ports.js'
@@ -84,6 +85,8 @@ export async function startGateway(
     child.kill(name === 'nginx' ? 'SIGTERM' : 'SIGKILL')
     await closed
   })
+  // Caddy opens its listeners in any order, and responds with 502 until the one for checks is open.
+  if (name === 'caddy') await eventually(async () => child.exitCode !== null || isListening(checksPort))
   // Traefik responds with a plain 404 until it has read its routes.
   await eventually(async () => child.exitCode !== null || !(await send(port, '/api/')).body.startsWith('404 page'))
   if (child.exitCode !== null) throw new Error(`${name} did not start: ${output}`)

@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'nod
 import { dirname, join } from 'node:path'
 import { leaseName } from '@leasehold/client'
 import t from '#tap'
+import { isListening } from '../../support/listen.js'
 import { inProcess, scratch } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { freePorts } from '../../support/system/ports.js'
@@ -13,7 +14,7 @@ import { ROOT } from './pages.js'
 import { edited, startProgram } from './programs.js'
 import { countOf, exitOf, untilPrinted } from './recipes.js'
 import { Terminal } from './terminal.js'
-import { adaptService, isListening } from './walk.js'
+import { adaptService } from './walk.js'
 
 const blocks = blocksOf(readFileSync(join(ROOT, 'docs/guides/nestjs.md'), 'utf8'))
 

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import t, { type Test } from '#tap'
+import { isListening } from '../../support/listen.js'
 import { scratch } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { freePorts } from '../../support/system/ports.js'
@@ -14,7 +15,7 @@ import { blocksOf } from './blocks.js'
 import { ROOT } from './pages.js'
 import { edited, type Language, modulesMissing, startProgram } from './programs.js'
 import { exitOf } from './recipes.js'
-import { adaptService, isListening } from './walk.js'
+import { adaptService } from './walk.js'
 
 const cluster = new ProcessCluster(t)
 const url = cluster.url(await cluster.serve('n1'))

@@ -2,10 +2,10 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
+import { isListening } from '../../support/listen.js'
 import { postgresMissing } from '../../support/postgres/index.js'
 import { STABLE_LEADER } from '../../support/process-cluster.js'
 import { etcdMissing } from '../../support/system/etcd-cluster.js'
@@ -84,19 +84,6 @@ export function adaptService(text: string, port: number): string {
     .replaceAll(/(127\.0\.0\.1:|port[:=]? ?|listen\()3000\b/g, `$1${port}`)
     .replaceAll("timeout: '2s'", "timeout: '1m'")
     .replaceAll(/\b(wait|timeout)=(?:\d|"\ds")(?=[,)])/g, '$1=60')
-}
-
-/** Whether a loopback port accepts connections. It sends no request, which a rate limit would count. */
-export async function isListening(port: number): Promise<boolean> {
-  const socket = connect(port, '127.0.0.1')
-  try {
-    await once(socket, 'connect')
-    return true
-  } catch {
-    return false
-  } finally {
-    socket.destroy()
-  }
 }
 
 /** Runs a page's own service until the test ends, and resolves once it listens. */
