@@ -1,5 +1,5 @@
 # The image of one member. The first stage compiles, the second installs runtime dependencies, and the last has neither
-# compiler nor cache. docs/operations/install.md describes the image.
+# compiler nor cache. docs/reference/install.md describes the image.
 
 FROM node:26-slim AS build
 WORKDIR /app
@@ -16,7 +16,7 @@ COPY protocol protocol
 COPY server server
 COPY client client
 COPY console console
-COPY docs/operations/runbook.md docs/operations/
+COPY docs/monitoring/runbook.md docs/monitoring/
 COPY packaging packaging
 COPY scripts/build.mjs scripts/
 RUN node scripts/build.mjs --force

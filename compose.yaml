@@ -5,7 +5,7 @@
 #   export LEASEHOLD_URL=https://127.0.0.1:7420 LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key
 #
 # The service `keys` creates certificates and an admin API key for trying it out.
-# docs/operations/security.md explains how to use your own.
+# docs/run/security.md explains how to use your own.
 # The cluster bootstraps once all three members are up, and then tolerates the loss of any one.
 name: leasehold
 

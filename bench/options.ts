@@ -75,7 +75,7 @@ export function usage(scenarios: readonly (readonly [string, string])[]): string
     '--profile DIR    write CPU profiles of the driver and the servers, and print their top functions (skews the figures)',
     '--shrink N       divide scenario sizes by N for a quick trial (targets then mean little)',
     '--skip-peers     measure only Leasehold (--publish then saves its results, and rewrites nothing)',
-    '--publish        measure the figures of docs/concepts/performance.md and the README, and rewrite their tables and charts',
+    '--publish        measure the figures of docs/performance.md and the README, and rewrite their tables and charts',
     '--resume         measure only the scenarios that the last --publish missed, or that made it refuse',
     '--render         rewrite them from the results that --publish saved (default bench/results/published.json)',
     '--scaling        publish or render only the table on scaling, which has its own run (bench/results/scaling.json)',

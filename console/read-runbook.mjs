@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { marked } from 'marked'
 
-const FOLDER = 'docs/operations'
+const FOLDER = 'docs/monitoring'
 
 /** Returns the `Entry` of `views/runbook/runbook.tsx` for each second-level heading. */
 export function readRunbook() {

@@ -23,7 +23,7 @@ export function checkVersion(version) {
  */
 export function outdatedCopies(version) {
   const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`)
-  const pages = docs.filter((path) => path.endsWith('.md') && path !== 'docs/operations/upgrades.md')
+  const pages = docs.filter((path) => path.endsWith('.md') && path !== 'docs/run/upgrades.md')
   /** @type {string[]} */
   const workspaces = manifestOf('.').workspaces
   const copies = [

@@ -16,7 +16,7 @@ import { parseArgs } from 'node:util'
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 const OUTPUTS = ['dist/cli/main.js', ...WORKSPACES.map((name) => `${name}/dist/tsconfig.tsbuildinfo`)]
 /** The sources outside the workspaces and `packaging`. The console includes the runbook. */
-const OTHER_SOURCES = ['package-lock.json', 'tsconfig.base.json', 'docs/operations/runbook.md']
+const OTHER_SOURCES = ['package-lock.json', 'tsconfig.base.json', 'docs/monitoring/runbook.md']
 const TSC = 'node_modules/typescript/bin/tsc'
 /** npm writes this list of packages at the end of an install. */
 const INSTALLED = 'node_modules/.package-lock.json'

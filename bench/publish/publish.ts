@@ -24,7 +24,7 @@ import { problemsOf, Refusal, usableScenarios, wrongEtcd, wrongNode } from './re
 import { type Results, readReport } from './results.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
-const PAGE = join(ROOT, 'docs/concepts/performance.md')
+const PAGE = join(ROOT, 'docs/performance.md')
 const README = join(ROOT, 'README.md')
 const BENCH_README = join(ROOT, 'bench/README.md')
 const IMAGES = join(ROOT, 'docs/images')

@@ -201,7 +201,7 @@ export interface GrantResult extends KeyInfo {
 /** Options of `setKeyPlan()`. */
 export interface KeyPlanOptions extends WaitOptions {
   /**
-   * Changes the plan at the key's renewal (docs/concepts/quotas.md#changing-a-plan-at-renewal). Until then it is the
+   * Changes the plan at the key's renewal (protocol/spec/quotas.md#changing-a-plan-at-renewal). Until then it is the
    * key's `pendingPlan`. The plan that the key has now removes a pending one.
    * @defaultValue `false`
    */

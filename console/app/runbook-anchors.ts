@@ -1,4 +1,4 @@
-/** The entries of docs/operations/runbook.md that banners link to. */
+/** The entries of docs/monitoring/runbook.md that banners link to. */
 
 /** By the code of a problem that a member reports. */
 export const PROBLEM_ANCHORS = {

@@ -1,4 +1,4 @@
-# Alerting rules for Leasehold, for Prometheus 2.42 or later. See docs/operations/monitoring.md for setup.
+# Alerting rules for Leasehold, for Prometheus 2.42 or later. See docs/run/monitoring.md for setup.
 # Each cluster needs its own scrape job. Unless that is named `leasehold`, the rules cover only clusters and
 # members that were scraped within the last day.
 # If your certificates are valid for less than a week, lower the thresholds of the three certificate rules.
@@ -18,7 +18,7 @@ groups:
             {{ if eq $labels.cause "outsider" }}The wait ends by itself within 2 minutes
             {{- else }}{{ if $labels.members }}If they have crashed, stop{{ else }}Stop{{ end }} the old primary, and run
             `{{ or $labels.command "leasehold recover postgres" }}`{{ end }}
-          runbook: docs/operations/runbook.md#postgresql-awaiting-recovery
+          runbook: docs/monitoring/runbook.md#postgresql-awaiting-recovery
       # No member of a known cluster is ready and can use its store, or the leader cannot write. A cluster is known for
       # a day after its last scrape, so it also pages if it leaves service discovery.
       - alert: LeaseholdClusterDown
@@ -38,7 +38,7 @@ groups:
             {{- else if printf `leasehold_etcd_up{job=%q} == 0` $labels.job | query }}requests to etcd are failing
             {{- else if printf `leasehold_postgres_up{job=%q} == 0` $labels.job | query }}requests to PostgreSQL are failing
             {{- else }}no member is ready{{ end }}
-          runbook: docs/operations/runbook.md#cluster-down
+          runbook: docs/monitoring/runbook.md#cluster-down
       # Clients leave a member that is not ready. An election or a short outage leaves the window before `for` ends.
       - alert: LeaseholdRequestsFailing
         expr: >-
@@ -52,7 +52,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a ready member fails or sheds {{ $value | humanizePercentage }} of its requests"
-          runbook: docs/operations/runbook.md#requests-failing
+          runbook: docs/monitoring/runbook.md#requests-failing
       # If the others can serve without it, a member that is low on space neither stays ready nor leads.
       - alert: LeaseholdDiskNearlyFull
         expr: count by (job) (leasehold_disk_low == 1 and (leasehold_ready == 1 or leasehold_leading == 1))
@@ -60,7 +60,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }} rejects acquires, because the disk is nearly full on {{ $value }} of its members"
-          runbook: docs/operations/runbook.md#disk-nearly-full
+          runbook: docs/monitoring/runbook.md#disk-nearly-full
       # A member that cannot read etcd's size keeps the limits of its last reading.
       - alert: LeaseholdEtcdNearlyFull
         expr: >-
@@ -71,14 +71,14 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: etcd is at {{ $value | humanizePercentage }} of its quota; takes from allowances stop at 50%, and acquires at 70%"
-          runbook: docs/operations/runbook.md#etcd-nearly-full
+          runbook: docs/monitoring/runbook.md#etcd-nearly-full
       - alert: LeaseholdEtcdCannotReconnect
         expr: min by (job) (leasehold_etcd_endpoints_failing == bool leasehold_etcd_endpoints and leasehold_etcd_up == 1) == 1
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: every member will lose etcd when it has to reconnect or log in"
-          runbook: docs/operations/runbook.md#etcd-cannot-reconnect
+          runbook: docs/monitoring/runbook.md#etcd-cannot-reconnect
       - alert: LeaseholdCertificateExpiresToday
         expr: >-
           min by (job) ((leasehold_certificate_end_seconds > 0) - time() < 24 * 3600
@@ -86,41 +86,41 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a certificate that its members need expires in {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#certificate-expires-today
+          runbook: docs/monitoring/runbook.md#certificate-expires-today
       - alert: LeaseholdHeapNearlyFull
         expr: min by (job) (nodejs_heap_size_used_bytes / leasehold_heap_limit_bytes) > 0.8
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: every member uses at least {{ $value | humanizePercentage }} of its heap limit"
-          runbook: docs/operations/runbook.md#heap-nearly-full
+          runbook: docs/monitoring/runbook.md#heap-nearly-full
       - alert: LeaseholdStateBudgetExhausted
         expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.95
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget; at 100%, acquires are rejected"
-          runbook: docs/operations/runbook.md#state-budget
+          runbook: docs/monitoring/runbook.md#state-budget
       - alert: LeaseholdUsageBudgetExhausted
         expr: max by (job) (leasehold_usage_bytes / leasehold_usage_budget_bytes) > 0.95
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: usage takes {{ $value | humanizePercentage }} of its budget; at 100%, new keys are rejected"
-          runbook: docs/operations/runbook.md#usage-budget
+          runbook: docs/monitoring/runbook.md#usage-budget
       - alert: LeaseholdPoolFrozen
         expr: max by (job, pool) (leasehold_pool_frozen) > 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: pool {{ $labels.pool }} is frozen, so its missing workers are not replaced"
-          runbook: docs/operations/runbook.md#pool-frozen
+          runbook: docs/monitoring/runbook.md#pool-frozen
       - alert: LeaseholdDateJumped
         expr: max by (job) (abs(leasehold_date_jump_seconds) and leasehold_usage_keys > 0) > 5
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: the date that allowances use has jumped by {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#date-jumped
+          runbook: docs/monitoring/runbook.md#date-jumped
 
       # Ticket: can wait for working hours.
       - alert: LeaseholdMemberDown
@@ -129,7 +129,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is down or cannot be scraped"
-          runbook: docs/operations/runbook.md#member-down
+          runbook: docs/monitoring/runbook.md#member-down
       # A member has left service discovery. Members are counted, because a deploy can change their names.
       - alert: LeaseholdMemberMissing
         expr: floor(quantile_over_time(0.5, count by (job) (leasehold_ready)[1d:5m])) - count by (job) (up{job!=""}) > 0
@@ -137,48 +137,48 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }} lacks {{ $value }} of the members that it had for most of the last day"
-          runbook: docs/operations/runbook.md#member-missing
+          runbook: docs/monitoring/runbook.md#member-missing
       - alert: LeaseholdMemberNotReady
         expr: leasehold_ready == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is running but not ready"
-          runbook: docs/operations/runbook.md#member-not-ready
+          runbook: docs/monitoring/runbook.md#member-not-ready
       - alert: LeaseholdPostgresDown
         expr: leasehold_postgres_up == 0 unless leasehold_postgres_awaiting_recovery == 1 unless on (job, instance) leasehold_postgres_wait
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Requests from {{ $labels.instance }} to PostgreSQL are failing"
-          runbook: docs/operations/runbook.md#postgresql-down
+          runbook: docs/monitoring/runbook.md#postgresql-down
       - alert: LeaseholdEtcdDown
         expr: leasehold_etcd_up == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Requests from {{ $labels.instance }} to etcd are failing"
-          runbook: docs/operations/runbook.md#etcd-down
+          runbook: docs/monitoring/runbook.md#etcd-down
       - alert: LeaseholdEtcdAlarm
         expr: max by (job) (leasehold_etcd_alarms) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: etcd has raised an alarm, and rejects writes"
-          runbook: docs/operations/runbook.md#etcd-alarm
+          runbook: docs/monitoring/runbook.md#etcd-alarm
       - alert: LeaseholdEtcdSizeUnknown
         expr: leasehold_etcd_size_unknown == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot learn the size of etcd, so its space limits are not updated"
-          runbook: docs/operations/runbook.md#etcd-size-unknown
+          runbook: docs/monitoring/runbook.md#etcd-size-unknown
       - alert: LeaseholdEtcdNotCompacted
         expr: max by (job) (leasehold_etcd_compaction_overdue) == 1
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: nothing compacts etcd, so it will fill up"
-          runbook: docs/operations/runbook.md#etcd-not-compacted
+          runbook: docs/monitoring/runbook.md#etcd-not-compacted
       - alert: LeaseholdOverloaded
         expr: >-
           sum by (job, instance) (rate(leasehold_refusals_total{cause=~"busy|deadline"}[1m]))
@@ -187,144 +187,144 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is overloaded and sheds {{ $value | humanize }} requests per second"
-          runbook: docs/operations/runbook.md#overloaded
+          runbook: docs/monitoring/runbook.md#overloaded
       - alert: LeaseholdMemberHeapNearlyFull
         expr: nodejs_heap_size_used_bytes / leasehold_heap_limit_bytes > 0.8
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its heap limit"
-          runbook: docs/operations/runbook.md#member-heap-nearly-full
+          runbook: docs/monitoring/runbook.md#member-heap-nearly-full
       - alert: LeaseholdClientOverShare
         expr: sum by (job, instance) (rate(leasehold_refusals_total{cause="share"}[1m])) > 1
         for: 2m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is throttling a client that exceeds its fair share"
-          runbook: docs/operations/runbook.md#client-over-its-share
+          runbook: docs/monitoring/runbook.md#client-over-its-share
       - alert: LeaseholdSlowDisk
         expr: rate(leasehold_flush_seconds_sum[2m]) / rate(leasehold_flush_seconds_count[2m]) > 0.05
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: synced writes take {{ $value | humanizeDuration }} on average"
-          runbook: docs/operations/runbook.md#slow-disk
+          runbook: docs/monitoring/runbook.md#slow-disk
       - alert: LeaseholdDiskFillingUp
         expr: predict_linear(leasehold_disk_free_bytes[6h], 24 * 3600) < 0
         for: 1h
         labels: { severity: ticket }
         annotations:
           summary: "The disk of {{ $labels.instance }} is predicted to fill within 24 hours"
-          runbook: docs/operations/runbook.md#disk-filling-up
+          runbook: docs/monitoring/runbook.md#disk-filling-up
       - alert: LeaseholdMemberLagging
         expr: max by (job) (leasehold_applied_index) - on (job) group_right () leasehold_applied_index > 100000
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanize }} log entries behind"
-          runbook: docs/operations/runbook.md#member-lagging
+          runbook: docs/monitoring/runbook.md#member-lagging
       - alert: LeaseholdConnectionsRefused
         expr: sum by (job, instance, reason) (increase(leasehold_connections_refused_total[5m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is refusing connections (reason: {{ $labels.reason }})"
-          runbook: docs/operations/runbook.md#connections-refused
+          runbook: docs/monitoring/runbook.md#connections-refused
       - alert: LeaseholdCertificateExpiresSoon
         expr: (leasehold_certificate_end_seconds > 0) - time() < 7 * 24 * 3600
         labels: { severity: ticket }
         annotations:
           summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#certificate-expiring
+          runbook: docs/monitoring/runbook.md#certificate-expiring
       - alert: LeaseholdEtcdCertificateExpiresSoon
         expr: leasehold_etcd_certificate_end_seconds - time() < 7 * 24 * 3600
         labels: { severity: ticket }
         annotations:
           summary: "A certificate that {{ $labels.instance }} needs to verify etcd expires in {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#etcd-certificate-expiring
+          runbook: docs/monitoring/runbook.md#etcd-certificate-expiring
       - alert: LeaseholdEtcdEndpointFailing
         expr: leasehold_etcd_endpoints_failing > 0 and leasehold_etcd_up == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its etcd endpoints"
-          runbook: docs/operations/runbook.md#etcd-endpoint-failing
+          runbook: docs/monitoring/runbook.md#etcd-endpoint-failing
       - alert: LeaseholdEtcdFileLarge
         expr: max by (job) (leasehold_etcd_file_ratio) > 0.8
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the file of an etcd node is at {{ $value | humanizePercentage }} of its quota, and needs a defragmentation"
-          runbook: docs/operations/runbook.md#etcd-file-large
+          runbook: docs/monitoring/runbook.md#etcd-file-large
       - alert: LeaseholdEtcdCompactionDenied
         expr: max by (job) (leasehold_etcd_compaction_denied) == 1
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: etcd denies the compactions of --etcd-compact"
-          runbook: docs/operations/runbook.md#etcd-compaction-denied
+          runbook: docs/monitoring/runbook.md#etcd-compaction-denied
       - alert: LeaseholdPostgresVacuumBlocked
         expr: max by (job) (leasehold_postgres_vacuum_blocked) == 1
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: vacuum does not remove dead rows, so the table in PostgreSQL keeps growing"
-          runbook: docs/operations/runbook.md#postgresql-vacuum-blocked
+          runbook: docs/monitoring/runbook.md#postgresql-vacuum-blocked
       - alert: LeaseholdUsageTableBehind
         expr: max by (job) (leasehold_usage_table_lag_seconds) > 300
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the usage table is {{ $value | humanizeDuration }} behind, so invoices wait"
-          runbook: docs/operations/runbook.md#usage-table-behind
+          runbook: docs/monitoring/runbook.md#usage-table-behind
       - alert: LeaseholdUsageTableNoSchema
         expr: max by (job) (leasehold_usage_table_schema_missing) == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: a quota counts months, but the usage table has no schema"
-          runbook: docs/operations/runbook.md#usage-table-has-no-schema
+          runbook: docs/monitoring/runbook.md#usage-table-has-no-schema
       - alert: LeaseholdPostgresFailoverFlagDiffers
         expr: min by (job) (leasehold_postgres_lossless_failover) < max by (job) (leasehold_postgres_lossless_failover)
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: only some members have --postgres-lossless-failover"
-          runbook: docs/operations/runbook.md#postgresql-failover-flag-differs
+          runbook: docs/monitoring/runbook.md#postgresql-failover-flag-differs
       - alert: LeaseholdHistoryIncomplete
         expr: leasehold_history_missing_events > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} lacks {{ $value }} events of the history"
-          runbook: docs/operations/runbook.md#history-incomplete
+          runbook: docs/monitoring/runbook.md#history-incomplete
       - alert: LeaseholdEventLoopStalled
         expr: leasehold_loop_stall_seconds > 0.5
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "The event loop of {{ $labels.instance }} stalled for {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#event-loop-stalls
+          runbook: docs/monitoring/runbook.md#event-loop-stalls
       - alert: LeaseholdClockRunsFast
         expr: leasehold_cluster_pace > 1.01
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "Cluster time runs more than 1% faster than the clock of {{ $labels.instance }}"
-          runbook: docs/operations/runbook.md#clock-running-fast
+          runbook: docs/monitoring/runbook.md#clock-running-fast
       - alert: LeaseholdClockDiffers
         expr: abs(leasehold_clock_offset_seconds) > 5
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the other members by {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#clock-differs
+          runbook: docs/monitoring/runbook.md#clock-differs
       - alert: LeaseholdVoterUnreachable
         expr: leasehold_voters - leasehold_voters_live > 0 and leasehold_leading == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader cannot reach {{ $value }} of the voters"
-          runbook: docs/operations/runbook.md#voter-unreachable
+          runbook: docs/monitoring/runbook.md#voter-unreachable
       # Both ends must report it. A member that is down reports nothing, and has its own alert.
       - alert: LeaseholdPeerLinkDown
         expr: count by (job, link) (max by (job, link, peer) (leasehold_peer_link_up) == 0) == 2
@@ -332,26 +332,26 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.link | reReplaceAll `,` ` and ` }} are running, but cannot reach each other"
-          runbook: docs/operations/runbook.md#peer-link-down
+          runbook: docs/monitoring/runbook.md#peer-link-down
       - alert: LeaseholdFrequentLeaderChanges
         expr: max by (job) (increase(leasehold_leader_changes_total[15m])) > 5
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader changed {{ $value | humanize }} times in 15 minutes"
-          runbook: docs/operations/runbook.md#leader-changes
+          runbook: docs/monitoring/runbook.md#leader-changes
       - alert: LeaseholdMemberRestarts
         expr: changes(process_start_time_seconds[30m]) > 2 and leasehold_ready
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
-          runbook: docs/operations/runbook.md#member-restarts
+          runbook: docs/monitoring/runbook.md#member-restarts
       - alert: LeaseholdHighCpu
         expr: rate(process_cpu_seconds_total[5m]) > 0.9 and leasehold_ready
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize }} CPU cores; its event loop can use only one"
-          runbook: docs/operations/runbook.md#high-cpu
+          runbook: docs/monitoring/runbook.md#high-cpu
       - alert: LeaseholdPoolWorkersDown
         expr: >-
           max by (job, pool) (leasehold_pool_workers{state="down"})
@@ -362,35 +362,35 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} are down"
-          runbook: docs/operations/runbook.md#pool-workers-down
+          runbook: docs/monitoring/runbook.md#pool-workers-down
       - alert: LeaseholdPoolCrashLoop
         expr: max by (job, pool) (leasehold_pool_crash_loop and on (job, instance) leasehold_ready == 1) > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: workers of pool {{ $labels.pool }} keep crashing after they restart"
-          runbook: docs/operations/runbook.md#pool-crash-loop
+          runbook: docs/monitoring/runbook.md#pool-crash-loop
       - alert: LeaseholdPoolWorkersWaiting
         expr: max by (job, pool) (leasehold_pool_workers{state="waiting"}) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} have joined but have no tenants"
-          runbook: docs/operations/runbook.md#pool-workers-waiting
+          runbook: docs/monitoring/runbook.md#pool-workers-waiting
       - alert: LeaseholdStateBudgetNearlyUsed
         expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.8
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget"
-          runbook: docs/operations/runbook.md#state-budget-nearly-used
+          runbook: docs/monitoring/runbook.md#state-budget-nearly-used
       - alert: LeaseholdUsageBudgetNearlyUsed
         expr: max by (job) (leasehold_usage_bytes / leasehold_usage_budget_bytes) > 0.7
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: usage takes {{ $value | humanizePercentage }} of its budget"
-          runbook: docs/operations/runbook.md#usage-budget-nearly-used
+          runbook: docs/monitoring/runbook.md#usage-budget-nearly-used
       - alert: LeaseholdPlansOrAnchorsNearMaximum
         expr: >-
           max by (job) (leasehold_key_plans / leasehold_key_plans_limit) > 0.8
@@ -399,7 +399,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: assigned plans or anchors are at {{ $value | humanizePercentage }} of their maximum; at 100%, new subscriptions fail"
-          runbook: docs/operations/runbook.md#plans-or-anchors-near-maximum
+          runbook: docs/monitoring/runbook.md#plans-or-anchors-near-maximum
       # Every member repeats the leader's report. The window bridges a leader change, after which it is briefly absent.
       - alert: LeaseholdTotalThrottling
         expr: max by (job, quota) (max_over_time(leasehold_quota_total_throttled_keys[2m])) > 0
@@ -407,7 +407,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the total of quota {{ $labels.quota }} throttles {{ $value }} of its keys"
-          runbook: docs/operations/runbook.md#total-throttling
+          runbook: docs/monitoring/runbook.md#total-throttling
       # The gauge counts since process start, and `increase` allows for a restart. One spike ends before `for` does.
       - alert: LeaseholdQuotaKeysEvicted
         expr: max by (job) (increase(leasehold_quota_keys_evicted[5m])) > 0
@@ -415,21 +415,21 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }} evicted {{ $value | humanize }} per-key buckets in 5 minutes, whose keys can exceed their rates"
-          runbook: docs/operations/runbook.md#quota-keys-evicted
+          runbook: docs/monitoring/runbook.md#quota-keys-evicted
       - alert: LeaseholdBackupMissing
         expr: min by (job) (leasehold_backup_age_seconds) > 26 * 3600
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }} has had no backup for {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#backup-missing
+          runbook: docs/monitoring/runbook.md#backup-missing
       - alert: LeaseholdJwtKeysStale
         expr: leasehold_jwt_issuers_failing > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot refresh the keys of {{ $value }} of its JWT issuers"
-          runbook: docs/operations/runbook.md#jwt-keys-stale
+          runbook: docs/monitoring/runbook.md#jwt-keys-stale
 
       # Jobs, leaders and partition groups. name="(other)" stands for all that the metrics do not name.
       # Members that are not ready are ignored, because their records may be old. The error and the holder are looked
@@ -445,7 +445,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: job {{ $labels.name }} is failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
-          runbook: docs/operations/runbook.md#job-failing
+          runbook: docs/monitoring/runbook.md#job-failing
       - alert: LeaseholdLeaderOrPartitionsFailing
         expr: >-
           max by (job, name) (leasehold_job_problem{kind!="job",problem="failing"}
@@ -455,7 +455,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader or partitions of {{ $labels.name }} keep failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
-          runbook: docs/operations/runbook.md#leader-or-partitions-failing
+          runbook: docs/monitoring/runbook.md#leader-or-partitions-failing
       - alert: LeaseholdPartitionWorkersFailing
         expr: >-
           max by (job, name) (leasehold_job_problem{problem="workers_failing"}
@@ -464,7 +464,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: workers of {{ $labels.name }} keep crashing or failing{{ with printf `topk(1, leasehold_job_last_failure_seconds{job=%q,name=%q})` $labels.job $labels.name | query }}: {{ first . | label `error` }} on {{ first . | label `holder` }}{{ end }}"
-          runbook: docs/operations/runbook.md#partition-workers-failing
+          runbook: docs/monitoring/runbook.md#partition-workers-failing
       - alert: LeaseholdJobOverdue
         expr: >-
           max by (job, name) (leasehold_job_problem{problem="overdue"}
@@ -473,7 +473,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: job {{ $labels.name }} has not succeeded within its expected interval, or its scheduled run has not started"
-          runbook: docs/operations/runbook.md#job-overdue
+          runbook: docs/monitoring/runbook.md#job-overdue
       - alert: LeaseholdLeaderOrPartitionsUnowned
         expr: >-
           max by (job, name) (leasehold_job_problem{problem="unowned"}
@@ -482,11 +482,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: nobody runs the leader or some partitions of {{ $labels.name }}"
-          runbook: docs/operations/runbook.md#leader-or-partitions-unowned
+          runbook: docs/monitoring/runbook.md#leader-or-partitions-unowned
       - alert: LeaseholdOutcomeRecordsNearMaximum
         expr: max by (job) (leasehold_outcome_records_in_use / leasehold_outcome_records_limit) > 0.9
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: outcome records in use are at {{ $value | humanizePercentage }} of their maximum; at 100%, new jobs get none"
-          runbook: docs/operations/runbook.md#outcome-records-near-maximum
+          runbook: docs/monitoring/runbook.md#outcome-records-near-maximum

@@ -172,7 +172,7 @@ const numberOf = (text: string): number => Number(text.replaceAll(',', ''))
 t.test(
   'every published ratio is the quotient of the figures beside it, in two digits and within its range',
   async (t) => {
-    const page = renderPage(readPage('docs/concepts/performance.md'), arbitraryResults())
+    const page = renderPage(readPage('docs/performance.md'), arbitraryResults())
     const text = generated(page + renderReadme(readPage('README.md'), arbitraryResults()))
     const ratios = [...text.matchAll(/\| (\S+) \/ (\S+) \| (\S+)x \((\S+) to (\S+)\)/g)]
     t.equal(ratios.length, 53)

@@ -11,7 +11,7 @@ const read = (path: string): string => readFileSync(new URL(`../../../${path}`, 
 t.test('the bundle has the entry of every banner', async (t) => {
   const bundle = (await loadConsoleAssets()).get('main.js')!.plain.toString()
   const entries = [...bundle.matchAll(/\{anchor:"([a-z-]+)",title:/g)].map(([, anchor]) => anchor)
-  t.equal(entries.length, read('docs/operations/runbook.md').match(/^## /gm)!.length)
+  t.equal(entries.length, read('docs/monitoring/runbook.md').match(/^## /gm)!.length)
   t.notMatch(bundle, /docs\/[\w/-]+\.md/, 'it names no file of the repository')
   t.same(
     ANCHORS.filter((anchor) => !entries.includes(anchor)),

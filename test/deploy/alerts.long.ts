@@ -320,7 +320,7 @@ function changingCauseGroup() {
     exp_labels: { job: 'c', name, severity: 'ticket' },
     exp_annotations: {
       summary: `c: job ${name} is failing${cause}`,
-      runbook: 'docs/operations/runbook.md#job-failing',
+      runbook: 'docs/monitoring/runbook.md#job-failing',
     },
   })
   const at = (time: string, cause: string) => ({
@@ -377,7 +377,7 @@ function failoverGroup() {
     exp_alerts: [
       {
         exp_labels: { job: 'lasting', ...labels, severity: 'ticket' },
-        exp_annotations: { summary, runbook: `docs/operations/runbook.md#${anchor}` },
+        exp_annotations: { summary, runbook: `docs/monitoring/runbook.md#${anchor}` },
       },
     ],
   })
@@ -428,7 +428,7 @@ function brokenLinkGroup() {
   const exp_labels = { job: 'c', link: 'n2,n3', severity: 'ticket' }
   const exp_annotations = {
     summary: 'c: n2 and n3 are running, but cannot reach each other',
-    runbook: 'docs/operations/runbook.md#peer-link-down',
+    runbook: 'docs/monitoring/runbook.md#peer-link-down',
   }
   return {
     name: 'one alert names both ends of a link',
@@ -459,7 +459,7 @@ function waitGroup() {
     exp_labels: { job, ...labels, severity: 'page' },
     exp_annotations: {
       summary: `${job} serves nothing, and waits for ${text}`,
-      runbook: 'docs/operations/runbook.md#postgresql-awaiting-recovery',
+      runbook: 'docs/monitoring/runbook.md#postgresql-awaiting-recovery',
     },
   }))
   return {

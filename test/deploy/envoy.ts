@@ -28,7 +28,7 @@ export type Fields = KubeObject['spec']
 const JWT_KEY = randomBytes(32)
 
 export const envoyMissing = !hasEnvoy() && 'needs Envoy: run scripts/install-envoy.sh'
-export const GUIDE = 'docs/guides/rate-limit-with-envoy.md'
+export const GUIDE = 'deploy/gateways/envoy.md'
 /** The usage that the backend reports. */
 export const TOKENS = 600
 

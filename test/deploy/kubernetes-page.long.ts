@@ -8,7 +8,7 @@ import { snippet } from './envoy.js'
 import { programsMissing, runProgram } from './programs.js'
 import { objectOf, render } from './render.js'
 
-const PAGE = 'docs/operations/kubernetes.md'
+const PAGE = 'docs/run/kubernetes.md'
 const skip = programsMissing('openssl')
 const hasHelm = !programsMissing('helm')
 

@@ -21,7 +21,7 @@ import { SHAPES, type Shape } from './shapes.js'
 import { StatusReporter } from './status-reporter.js'
 
 const ROOT = join(CHART, '..', '..', '..')
-const MANUAL = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
+const MANUAL = readFileSync(join(ROOT, 'docs/run/kubernetes.md'), 'utf8')
 const sectionOf = (heading: string): string => new RegExp(`^## ${heading}$.*?(?=^## )`, 'ms').exec(MANUAL)![0]
 /** The sections that do not continue from the page's install. `moved` has the resulting replicas and flags. */
 const MOVES = {

@@ -31,7 +31,7 @@ t.test('an outage raises one page within a minute, and a lost member only ticket
     .filter(([, { cause }]) => cause !== undefined)
     .map(([job, { cause }]) => ({
       exp_labels: { job, severity: 'page' },
-      exp_annotations: { summary: `${job} is down: ${cause}`, runbook: 'docs/operations/runbook.md#cluster-down' },
+      exp_annotations: { summary: `${job} is down: ${cause}`, runbook: 'docs/monitoring/runbook.md#cluster-down' },
     }))
   await evaluate(t, `${SCRAPE_S}s`, {
     input_series: outages.flatMap(([job, outage]) => seriesOf(job, outage)),

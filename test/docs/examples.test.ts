@@ -28,7 +28,7 @@ function mistakesIn(markdown: string): string[] {
 }
 
 t.test('the examples write durations as strings, and use rates', async (t) => {
-  const pages = [...manualPages(), 'python/README.md'].filter((page) => !page.startsWith('docs/internals/'))
+  const pages = [...manualPages(), 'python/README.md'].filter((page) => !page.startsWith('protocol/spec/'))
   for (const page of pages) t.same(mistakesIn(readFileSync(join(ROOT, page), 'utf8')), [], page)
   for (const name of readdirSync(join(ROOT, 'examples')).filter((one) => one.endsWith('.mjs'))) {
     const rows = readFileSync(join(ROOT, 'examples', name), 'utf8').split('\n')

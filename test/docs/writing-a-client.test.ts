@@ -4,7 +4,7 @@ import { HTTP_LIMITS } from '#server/api/http/limits.js'
 import t from '#tap'
 
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8')
-const page = read('docs/internals/writing-a-client.md')
+const page = read('protocol/spec/writing-a-client.md')
 
 t.test('the table of responses agrees with the vectors', async (t) => {
   const { responses } = JSON.parse(read('protocol/vectors/retries.json')) as {

@@ -18,9 +18,9 @@ t.test('a new version reaches every copy, and no dependency', async (t) => {
   t.same(changed, ['', ...workspaces].sort())
   t.match(copies.get('python/src/leasehold/__init__.py'), /^__version__ = "99\.0\.0"$/m)
   t.match(copies.get('deploy/helm/leasehold/Chart.yaml'), /^version: 99\.0\.0\nappVersion: 99\.0\.0$/m)
-  t.match(copies.get('docs/operations/kubernetes.md'), /image: leasehold:99\.0\.0/)
+  t.match(copies.get('docs/run/kubernetes.md'), /image: leasehold:99\.0\.0/)
   t.match(copies.get('README.md'), /this is version 99\.0\.0/)
-  for (const page of ['go/README.md', 'docs/operations/install.md']) t.notOk(copies.get(page)!.includes(version), page)
+  for (const page of ['go/README.md', 'docs/reference/install.md']) t.notOk(copies.get(page)!.includes(version), page)
 })
 
 t.test('prereleases are rejected', async (t) => {

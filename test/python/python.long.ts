@@ -128,7 +128,7 @@ await atFullEffort(t)?.test(
     t.match(await run(t, pytest, project, withPytest), /^1 passed/m, 'installing the package does not load it')
     rmSync(join(project, 'test_plain.py'))
 
-    const guide = blocksOf(readFileSync(join(ROOT, 'docs/guides/testing-your-service.md'), 'utf8'))
+    const guide = blocksOf(readFileSync(join(ROOT, 'examples/testing-your-service.md'), 'utf8'))
     for (const { text } of guide.filter(({ language }) => language === 'python'))
       for (const file of text.split(/^(?=# \w+\.py$)/m)) writeFileSync(join(project, /\w+\.py/.exec(file)![0]), file)
     t.match(await run(t, [...pytest, 'test_reports.py'], project, withPytest), /^2 passed/m)

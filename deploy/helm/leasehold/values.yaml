@@ -1,4 +1,4 @@
-# Settings of the Leasehold chart. docs/operations/kubernetes.md explains how to install it.
+# Settings of the Leasehold chart. docs/run/kubernetes.md explains how to install it.
 
 # Required. single: one server, whose restart is an outage. postgres or etcd: a cluster that keeps its log in a store that you
 # operate. raft: a cluster on built-in Raft, for trials. docs/operations/deploy.md#choose-an-engine says which suits production.
@@ -86,7 +86,7 @@ networkPolicy:
   # For port 7422.
   gateways: []
 
-# Only for mode postgres. docs/operations/postgres.md shows how to set up the database.
+# Only for mode postgres. docs/appendix/postgres.md shows how to set up the database.
 postgres:
   # Required. The primary, without a password, such as postgres://leasehold@db.example.com/leasehold.
   url: ""
@@ -109,7 +109,7 @@ postgres:
   # Its zone, if it runs outside Kubernetes.
   primaryZone: ""
   # Move a release of mode single to PostgreSQL, as the same cluster. Set it with mode postgres and replicas 1 for one upgrade.
-  # See docs/operations/kubernetes.md#move-to-postgresql.
+  # See docs/run/kubernetes.md#move-to-postgresql.
   import: false
 
 # Only for mode etcd.
@@ -130,7 +130,7 @@ etcd:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false
   # Move a release of mode single to etcd, as the same cluster. Set it with mode etcd and replicas 1 for one upgrade.
-  # See docs/operations/kubernetes.md#move-to-etcd.
+  # See docs/run/kubernetes.md#move-to-etcd.
   import: false
 
 # Whether empty volumes may start a new cluster: auto or never. The default is auto until the first member is ready, and

@@ -492,7 +492,7 @@ class Quota:
     def set_plan(self, key: Key, plan: str | None, *, at_renewal: bool = False) -> PlanChange | None:
         """Assigns one of the quota's plans to a key, which overrides the plan that a take names. None removes it.
 
-        With `at_renewal`, it waits for the key's renewal (docs/concepts/quotas.md#changing-a-plan-at-renewal), and
+        With `at_renewal`, it waits for the key's renewal (protocol/spec/quotas.md#changing-a-plan-at-renewal), and
         the result has it as `pending_plan`. To undo it, pass the key's current plan with `at_renewal`. A change that
         applies now also removes it.
         """

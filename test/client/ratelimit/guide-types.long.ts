@@ -38,7 +38,7 @@ t.test('the guide and its variants compile, and mistakes do not', async (t) => {
   // Inside the repository, so that packages resolve.
   const folder = mkdtempSync(join(import.meta.dirname, 'guide-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
-  const blocks = blocksOf(readFileSync(join(ROOT, 'docs/guides/fetch-handlers.md'), 'utf8'))
+  const blocks = blocksOf(readFileSync(join(ROOT, 'examples/fetch-handlers.md'), 'utf8'))
   const program = blocks.find(({ language }) => language === 'js')!.text
   const valid = program.replaceAll("from 'leasehold", "from '@leasehold/client") + USES
   const lines = [...valid.split('\n'), ...MISTAKES.map(({ source }) => source)]

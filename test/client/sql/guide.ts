@@ -13,7 +13,7 @@ import type { Database } from './databases.js'
 type SetState = (client: unknown, id: number, state: string, token: number) => Promise<void>
 
 const require = createRequire(import.meta.url)
-const PAGE = 'docs/guides/fencing-a-database.md'
+const PAGE = 'examples/fencing-a-database.md'
 const EXAMPLES = blocksOf(readFileSync(new URL(`../../../../${PAGE}`, import.meta.url), 'utf8'))
 const LAST = Number.MAX_SAFE_INTEGER
 

@@ -6,7 +6,7 @@ import { ProcessCluster } from '../../support/process-cluster.js'
 import { waitFor } from '../../support/until.js'
 import { type Connection, type Database, startPostgres } from './databases.js'
 
-const GUIDE = 'docs/guides/partitions.md'
+const GUIDE = 'docs/use/partitions.md'
 const SHORT_TTL = {
   js: { 'count: COUNT': "count: COUNT, ttl: '3s', renewFor: '5m'" },
   python: { 'count=COUNT': 'count=COUNT, ttl="3s", renew_for="5m"' },

@@ -5,7 +5,7 @@ import { type SqlStatement, sqlFence } from '@leasehold/client/fence'
 import type { Test } from 'tap'
 import type { Connection, Database } from './databases.js'
 
-const GUIDE = new URL('../../../../docs/guides/fencing-a-database.md', import.meta.url)
+const GUIDE = new URL('../../../../examples/fencing-a-database.md', import.meta.url)
 const key = { id: 'job', slot: 0 }
 
 /** Returns whether the write was accepted. */

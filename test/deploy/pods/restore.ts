@@ -8,7 +8,7 @@ import type { KubeObject } from '../render.js'
 import type { PodCluster } from './cluster.js'
 import { claimPath } from './volumes.js'
 
-const PAGE = readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8')
+const PAGE = readFileSync(join(ROOT, 'docs/run/kubernetes.md'), 'utf8')
 
 /** The arguments of the manual's `etcdctl` commands, which retire the old prefix and grant the new one. */
 export const ETCD_STEPS = [...PAGE.matchAll(/^etcdctl (.*)/gm)].map(([, args]) => args!.split(' '))

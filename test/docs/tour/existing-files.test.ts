@@ -35,13 +35,7 @@ const skip = opensslMissing()
 
 type Files = Readonly<Record<string, string>>
 
-const markdownIn = (folder: string): string[] =>
-  fs
-    .readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
-    .filter((path) => path.endsWith('.md') && !path.includes('node_modules'))
-    .map((path) => `${folder}/${path}`)
-
-const pages = [...manualPages(), 'CONTRIBUTING.md', 'python/README.md', ...['deploy', 'examples'].flatMap(markdownIn)]
+const pages = [...manualPages(), 'CONTRIBUTING.md', 'python/README.md']
 /** A block whose note is a file name is a script, and is not pasted into a shell. */
 const blocks = pages.flatMap((page) =>
   blocksOf(fs.readFileSync(join(ROOT, page), 'utf8'))

@@ -32,7 +32,7 @@ const fetchOf = (fault: string) =>
   `fetch('http://127.0.0.1:${(api.address() as AddressInfo).port}/${fault}', { signal })`
 
 function exampleOf(guide: string, file: string, edits: Record<string, string>): string {
-  const { text } = stepsOfPage(`docs/guides/${guide}.md`).find((step) => step.kind === 'file' && step.name === file)!
+  const { text } = stepsOfPage(guide).find((step) => step.kind === 'file' && step.name === file)!
   return edited(text.replace('http://127.0.0.1:7420', url), edits)
 }
 
@@ -71,13 +71,13 @@ for (const [fault, error] of Object.entries(API_FAULTS)) {
       'Response.json({ tokens: 1_200 })': fetchOf(fault),
       ...(fault === 'hang' && { '120_000': '50' }),
     }
-    t.match(await run(t, 'metering-llm-tokens', 'meter.mjs', edits), { code: 1, output: error })
+    t.match(await run(t, 'examples/metering-llm-tokens.md', 'meter.mjs', edits), { code: 1, output: error })
     t.match(await cli('quota', 'take', 'llm/tokens', '--key', 'acme', '--cost', '10000'), { code: 0 })
   })
 
   t.test(`a partner call that fails (${fault}) ends with an error`, async (t) => {
     await cli('quota', 'set', 'partner/calls', '--rate', '15/s')
-    const result = await run(t, 'sharing-an-upstream-limit', 'worker.mjs', {
+    const result = await run(t, 'examples/sharing-an-upstream-limit.md', 'worker.mjs', {
       'createClient()': `createClient({ endpoints: ['${url}'] })`,
       'process.argv[2]': `'http://127.0.0.1:${(api.address() as AddressInfo).port}/${fault}'`,
       'attempt <= 5': 'attempt <= 2',
@@ -90,8 +90,8 @@ for (const [fault, error] of Object.entries(API_FAULTS)) {
 }
 
 for (const [guide, file, lease, others] of [
-  ['semaphores', 'migrate.mjs', 'db', 2],
-  ['read-write-lock', 'catalog.mjs', 'catalog', 3],
+  ['examples/semaphores.md', 'migrate.mjs', 'db', 2],
+  ['examples/read-write-lock.md', 'catalog.mjs', 'catalog', 3],
 ] as const)
   t.test(`${guide}: a job that throws does not interrupt the others`, async (t) => {
     const { code, output } = await run(t, guide, file, {
@@ -103,14 +103,16 @@ for (const [guide, file, lease, others] of [
   })
 
 t.test('a script whose work fails stops, releases its lock, and keeps the exit code', async (t) => {
-  const script = exampleOf('lock-over-http', 'export.sh', { 'timeout 20 echo': "sh -c 'echo work; exit 3'" })
+  const script = exampleOf('examples/lock-over-http.md', 'export.sh', {
+    'timeout 20 echo': "sh -c 'echo work; exit 3'",
+  })
   const { status, stdout } = spawnSync('sh', ['-c', script], { encoding: 'utf8' })
   t.same([status, stdout, await leases('billing')], [3, 'work\n', []])
 })
 
 t.test('the observer of an election survives an outage', async (t) => {
   await cluster.kill('n1')
-  const source = exampleOf('leader-election', 'observer.mjs', {
+  const source = exampleOf('docs/guides/leader-election.md', 'observer.mjs', {
     'createClient()': `createClient({ endpoints: ['${url}'], timeout: '1s' })`,
   })
   const { output } = startProgram(t, 'js', source, {})

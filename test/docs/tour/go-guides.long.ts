@@ -13,25 +13,24 @@ import { edited, type Program } from './programs.js'
 import { countOf, exitOf, untilPrinted } from './recipes.js'
 
 const skip = goMissing()
-const guide = (name: string): string[] => runsOf(`docs/guides/${name}.md`)
 
 t.test('the Go programs', { skip }, async (t) => {
   const cluster = new ProcessCluster(t)
   const url = cluster.url(await cluster.serve('n1'))
   const [port] = await freePorts(1)
   const [lock, leader, schedule, limit, shard] = runsOf(GO_README) as [string, string, string, string, string]
-  const [worker, caller] = guide('tenant-isolation') as [string, string]
-  const candidate = guide('leader-election')[0]!
+  const [worker, caller] = runsOf('docs/use/shards.md') as [string, string]
+  const candidate = runsOf('docs/guides/leader-election.md')[0]!
   const runs = {
     lock,
     leader,
     schedule: edited(schedule, { 'time.Hour': 'time.Second' }),
     limit,
     shard,
-    export: guide('distributed-lock')[0]!,
+    export: runsOf('docs/use/locks.md')[0]!,
     candidate,
-    report: edited(guide('scheduled-jobs')[0]!, { '0 * * * *': '* * * * * *' }),
-    service: edited(guide('rate-limit-an-api')[0]!, { ':3000': `:${port}`, '2 * time.Second': 'time.Minute' }),
+    report: edited(runsOf('docs/use/schedules.md')[0]!, { '0 * * * *': '* * * * * *' }),
+    service: edited(runsOf('docs/use/rate-limits.md')[0]!, { ':3000': `:${port}`, '2 * time.Second': 'time.Minute' }),
     worker,
     caller: edited(caller, { '5 * time.Second': 'time.Minute' }),
   }

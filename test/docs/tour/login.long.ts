@@ -19,7 +19,7 @@ t.test('the Python program sees the marks of Node.js', { skip }, async (t) => {
   await client.setQuota('logins', { perKey: true, bandwidths: [{ tokens: 5, perMs: 3_600_000 }] })
 
   const source =
-    sourceOf('docs/guides/login-protection.md', 'python', { 'wait="2s", timeout="2s"': 'timeout="30s"' }) + LOGIN
+    sourceOf('examples/login-protection.md', 'python', { 'wait="2s", timeout="2s"': 'timeout="30s"' }) + LOGIN
   const limit = rateLimitFetch(client, 'logins', { key: () => 'erin', cost: 5, count: [401], wait: '30s' })
   const login = limit(async () => {
     const program = startProgram(t, 'python', source, { LEASEHOLD_URL: url })

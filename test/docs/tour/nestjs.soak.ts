@@ -16,7 +16,7 @@ import { countOf, exitOf, untilPrinted } from './recipes.js'
 import { Terminal } from './terminal.js'
 import { adaptService } from './walk.js'
 
-const blocks = blocksOf(readFileSync(join(ROOT, 'docs/guides/nestjs.md'), 'utf8'))
+const blocks = blocksOf(readFileSync(join(ROOT, 'examples/nestjs.md'), 'utf8'))
 
 /** The options of a project from `nest new --strict` that affect types or the emitted code. */
 const compilerOptions = {

@@ -1,12 +1,12 @@
 /** The pages of the manual, and the steps in each. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type Step, stepsOf } from './steps.js'
 
 export const ROOT = fileURLToPath(new URL('../../../../', import.meta.url))
 
-/** Pages outside docs/ whose examples are tested too. */
+/** Other pages whose examples are tested too. */
 const READMES = [
   'README.md',
   'client/README.md',
@@ -15,16 +15,16 @@ const READMES = [
   'test/system/linearizability/README.md',
 ]
 
-export function manualPages(): string[] {
-  const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })
-  return [...READMES, ...docs.filter((path) => path.endsWith('.md')).map((path) => `docs/${path}`)]
-}
+export const manualPages = (): string[] => [
+  ...READMES,
+  ...globSync('{docs,examples,deploy,protocol/spec}/**/*.md', { cwd: ROOT }).sort(),
+]
 
 /** Pages whose examples continue those of another page, which run first: all of them, or those up to a heading. */
 const CONTINUED: Readonly<Record<string, { page: string; until?: string }>> = {
-  'docs/operations/postgres.md': { page: 'docs/operations/one-server.md' },
-  'docs/operations/move-to-etcd.md': { page: 'docs/operations/one-server.md' },
-  'docs/operations/etcd.md': { page: 'docs/operations/move-to-etcd.md', until: '\n## Restore a backup\n' },
+  'docs/appendix/postgres.md': { page: 'docs/run/one-server.md' },
+  'docs/operations/move-to-etcd.md': { page: 'docs/run/one-server.md' },
+  'docs/appendix/etcd.md': { page: 'docs/operations/move-to-etcd.md', until: '\n## Restore a backup\n' },
 }
 
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')

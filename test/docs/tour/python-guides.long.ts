@@ -13,7 +13,7 @@ t.test('the Python programs', { skip }, async (t) => {
   const cluster = new ProcessCluster(t)
   const url = cluster.url(await cluster.serve('n1'))
   const start = (page: string, edits: Record<string, string> = {}) =>
-    startProgram(t, 'python', sourceOf(`docs/guides/${page}.md`, 'python', edits), { LEASEHOLD_URL: url })
+    startProgram(t, 'python', sourceOf(page, 'python', edits), { LEASEHOLD_URL: url })
   const untilLease = (name: string, holders: number, waiters: number) =>
     waitFor(`${name} has ${holders} holders and ${waiters} waiters`, async () => {
       const response = await fetch(`${url}/v1/leases/${encodeURIComponent(name)}`)
@@ -21,7 +21,7 @@ t.test('the Python programs', { skip }, async (t) => {
       return lease.holders?.length === holders && lease.waiters === waiters
     })
 
-  const exports = [start('distributed-lock'), start('distributed-lock')]
+  const exports = [start('docs/use/locks.md'), start('docs/use/locks.md')]
   t.same(await Promise.all(exports.map(exitOf)), [0, 0])
   const outputs = exports.map((one) => one.output()).sort()
   const first = Number(/\d+/.exec(outputs[0]!))
@@ -29,13 +29,13 @@ t.test('the Python programs', { skip }, async (t) => {
   t.same(outputs, [first, first + 1].map(pagesOf))
 
   const longTtl = { 'meta=': 'ttl="1h", meta=' }
-  const failing = start('leader-election', {
+  const failing = start('docs/guides/leader-election.md', {
     ...longTtl,
     'time.sleep(1)': `assert lease.token > ${first + 2}; time.sleep(1)`,
   })
   await untilPrinted(failing, `leading with token ${first + 3}`)
   await untilPrinted(failing, "the leader's work failed")
-  const standby = start('leader-election', longTtl)
+  const standby = start('docs/guides/leader-election.md', longTtl)
   await untilLease('jobs/leader', 1, 1)
   t.equal(countOf(standby, 'leading'), 0)
   failing.child.kill('SIGTERM')
@@ -44,12 +44,12 @@ t.test('the Python programs', { skip }, async (t) => {
 
   // The work of the following programs lasts until their input ends.
   const untilInputEnds = '__import__("sys").stdin.read()'
-  const inNode = edited(stepsOfPage('docs/guides/semaphores.md')[0]!.text, {
+  const inNode = edited(stepsOfPage('examples/semaphores.md')[0]!.text, {
     'const leasehold':
       "const inputEnd = new Promise((end) => process.stdin.resume().once('end', end))\nconst leasehold",
     'sleep(500, null, { signal })': 'inputEnd',
   })
-  const python = start('semaphores', { 'time.sleep(0.5)': untilInputEnds })
+  const python = start('examples/semaphores.md', { 'time.sleep(0.5)': untilInputEnds })
   await untilLease('db/migrations', 2, 1)
   const node = startProgram(t, 'js', inNode, { LEASEHOLD_URL: url })
   await untilLease('db/migrations', 2, 4)
@@ -60,9 +60,9 @@ t.test('the Python programs', { skip }, async (t) => {
   t.equal(await exitOf(node), 0)
   for (const one of [python, node]) t.equal(one.output().match(/migrating \w+ in slot [01]/g)?.length, 3)
 
-  const reader = start('read-write-lock', { 'print("reading")': `print("reading"); ${untilInputEnds}` })
+  const reader = start('examples/read-write-lock.md', { 'print("reading")': `print("reading"); ${untilInputEnds}` })
   await untilPrinted(reader, 'reading')
-  const writer = start('read-write-lock')
+  const writer = start('examples/read-write-lock.md')
   await untilLease('catalog', 1, 1)
   await untilPrinted(writer, 'reading')
   t.equal(countOf(writer, 'writing'), 0, 'readers share the lock, and a writer waits for them')

@@ -9,14 +9,14 @@ import { walk } from './walk.js'
 
 /** Each guide, and the modules that its program needs. */
 const GUIDES = {
-  'rate-limit-an-api': ['fastapi', 'uvicorn'],
-  'login-protection': ['flask'],
-  'plans-and-tiers': [],
-  subscriptions: [],
-  invoices: [],
-  'metering-llm-tokens': [],
-  'sharing-an-upstream-limit': ['httpx'],
-  'tenant-isolation': ['flask', 'httpx'],
+  'docs/use/rate-limits.md': ['fastapi', 'uvicorn'],
+  'examples/login-protection.md': ['flask'],
+  'docs/use/plans.md': [],
+  'examples/subscriptions.md': [],
+  'docs/guides/invoices.md': [],
+  'examples/metering-llm-tokens.md': [],
+  'examples/sharing-an-upstream-limit.md': ['httpx'],
+  'docs/use/shards.md': ['flask', 'httpx'],
 }
 /** Removing this from a line leaves the command for Python. */
 const NODE_COMMAND = /^node .*# or: /m
@@ -24,8 +24,7 @@ const NODE_COMMAND = /^node .*# or: /m
 const INNER_NODE_COMMAND = /(?<=\S )node \S+(.*)# or: (.*)/
 
 t.jobs = 2
-for (const [guide, modules] of Object.entries(GUIDES)) {
-  const page = `docs/guides/${guide}.md`
+for (const [page, modules] of Object.entries(GUIDES)) {
   const skip = modulesMissing(...modules)
   t.test(`the Python program in ${page} works`, { skip }, async (t) => {
     const markdown = readFileSync(join(ROOT, page), 'utf8')

@@ -25,7 +25,7 @@ t.teardown(() => client.close())
 const skip = modulesMissing('fastapi', 'uvicorn', 'flask', 'httpx')
 const LANGUAGES = ['js', 'python'] as const
 
-const blocksIn = (guide: string) => blocksOf(readFileSync(join(ROOT, `docs/guides/${guide}.md`), 'utf8'))
+const blocksIn = (guide: string) => blocksOf(readFileSync(join(ROOT, guide), 'utf8'))
 
 /** The program whose first line names `file`, with an extension for its language. */
 function programOf(guide: string, file: string, language: Language): string {
@@ -49,7 +49,7 @@ async function serve(t: Test, language: Language, source: string): Promise<strin
 t.test("the gateway guide's excerpts are in the shipped files", async (t) => {
   const files: Record<string, string> = { nginx: 'nginx.conf', caddyfile: 'Caddyfile' }
   const unindented = (text: string) => `\n${text.replaceAll(/^[ \t]+/gm, '')}\n`
-  const excerpts = blocksIn('rate-limit-at-a-gateway').filter(({ note }) => note === 'excerpt')
+  const excerpts = blocksIn('docs/guides/rate-limit-at-a-gateway.md').filter(({ note }) => note === 'excerpt')
   t.same(
     excerpts.map(({ language }) => language),
     Object.keys(files),
@@ -62,7 +62,9 @@ t.test("the gateway guide's excerpts are in the shipped files", async (t) => {
 
 t.test('the Next.js route limits each team', async (t) => {
   await client.setQuota('api/by-team', { perKey: true, bandwidths: ['2/h'] })
-  const route = edited(blocksIn('fetch-handlers').find(({ note }) => note === 'program')!.text, { "'2s'": "'1m'" })
+  const route = edited(blocksIn('examples/fetch-handlers.md').find(({ note }) => note === 'program')!.text, {
+    "'2s'": "'1m'",
+  })
   const calls = `
     for (const team of ['red', 'red', 'red', 'blue']) {
       const response = await GET(new Request('http://localhost/teams/' + team), { params: Promise.resolve({ team }) })
@@ -74,7 +76,7 @@ t.test('the Next.js route limits each team', async (t) => {
 t.test('an estimate is reserved during the model call, and settled after it', async (t) => {
   await client.setQuota('llm/tokens', { perKey: true, allowances: ['10000/month'] })
   const show = "(await client.getKey('llm/tokens', 'acme')).usage.map(({ used, reserved }) => [used, reserved]).join()"
-  const source = edited(programOf('metering-llm-tokens', 'meter', 'js'), {
+  const source = edited(programOf('examples/metering-llm-tokens.md', 'meter', 'js'), {
     'let used = 0': `let used = 0; console.log(${show})`,
     "await complete('acme')": `await complete('acme'); console.log(${show})`,
   })
@@ -83,7 +85,7 @@ t.test('an estimate is reserved during the model call, and settled after it', as
 
 t.test('a model call that fails in Python costs nothing', { skip }, async (t) => {
   await client.setQuota('llm/tokens', { perKey: true, allowances: ['10000/month'] })
-  const source = edited(programOf('metering-llm-tokens', 'meter', 'python'), {
+  const source = edited(programOf('examples/metering-llm-tokens.md', 'meter', 'python'), {
     'return {"tokens": 1_200}': 'raise TimeoutError',
     'complete("acme")': 'complete("globex")',
   })
@@ -107,7 +109,10 @@ for (const language of LANGUAGES) {
             'used = 0': '__import__("os")._exit(9)',
             'complete("acme")': 'complete("python")',
           }
-    t.equal((await run(t, language, edited(programOf('metering-llm-tokens', 'meter', language), edits))).code, 9)
+    t.equal(
+      (await run(t, language, edited(programOf('examples/metering-llm-tokens.md', 'meter', language), edits))).code,
+      9,
+    )
     await waitFor('the tokens are back', async () => (await client.getKey('llm/tokens', language)).remaining === 10_000)
   })
 
@@ -143,7 +148,7 @@ for (const language of LANGUAGES) {
       )
     }
     const example = language === 'js' ? 'const paidUntil =' : 'paid_until ='
-    const source = edited(programOf('subscriptions', 'cancel', language), {
+    const source = edited(programOf('examples/subscriptions.md', 'cancel', language), {
       [example]: `${calls.join('\n')}\n${example}`,
     })
     t.equal((await run(t, language, source)).code, 0)
@@ -173,7 +178,11 @@ for (const language of LANGUAGES) {
       t.teardown(() => partner.close().closeAllConnections())
       const address = `'http://127.0.0.1:${(partner.address() as AddressInfo).port}'`
       const edits = language === 'js' ? { 'process.argv[2]': address } : { 'sys.argv[1]': address }
-      const result = run(t, language, edited(programOf('sharing-an-upstream-limit', 'worker', language), edits))
+      const result = run(
+        t,
+        language,
+        edited(programOf('examples/sharing-an-upstream-limit.md', 'worker', language), edits),
+      )
       for (const left of [1, 0]) {
         await waitFor('the quota is paused for as long as the partner asked', async () => {
           const { pausedMs = 0 } = (await (await fetch(`${url}/v1/quotas/partner%2Fcalls`)).json()) as {
@@ -202,7 +211,7 @@ t.test('the Python invoice job writes what the Node.js job does, once', { skip }
 
   const folder = scratch(t)
   const job = (language: Language, file: string, edits: Record<string, string>) => {
-    const source = edited(programOf('invoices', 'invoice', language), edits)
+    const source = edited(programOf('docs/guides/invoices.md', 'invoice', language), edits)
     const inFolder = source.replaceAll('invoices.jsonl', join(folder, file))
     return run(t, language, inFolder.replace(/(?<=checkpoint = (`|Path\(f"))/, join(folder, `${file}-`)))
   }
@@ -230,7 +239,7 @@ t.test('the Python invoice job writes what the Node.js job does, once', { skip }
 
 t.test("one broken worker fails no request of the pool guide's routers", async (t) => {
   await client.setPool('backend', { shardSize: 2, replacementsMax: 0, metaBytesMax: 32, settleMs: 0 })
-  const worker = edited(programOf('tenant-isolation', 'worker', 'js'), {
+  const worker = edited(programOf('docs/use/shards.md', 'worker', 'js'), {
     'response.end(id)': `{
       if (id !== 'w1') return response.end(id)
       const status = [429, 500, 503][faults++ % 3]
@@ -247,7 +256,7 @@ t.test("one broken worker fails no request of the pool guide's routers", async (
   })
   for (const language of LANGUAGES) {
     await t.test(language, { skip: language === 'js' ? false : skip }, async (t) => {
-      const source = programOf('tenant-isolation', 'router', language)
+      const source = programOf('docs/use/shards.md', 'router', language)
       const patient = language === 'js' ? edited(source, { "'5s'": "'1m'" }) : `${source}\napp.run(port=3000)`
       const router = await serve(t, language, patient)
       const before = broken!.output().length
@@ -276,8 +285,10 @@ t.test('without a cluster, the options of the API guide fail open and closed', a
   await cluster.kill('n1')
   for (const language of LANGUAGES) {
     await t.test(language, { skip: language === 'js' ? false : skip }, async (t) => {
-      const source = programOf('rate-limit-an-api', 'service', language)
-      const options = blocksIn('rate-limit-an-api').filter((one) => one.language === language && one.note === 'options')
+      const source = programOf('docs/use/rate-limits.md', 'service', language)
+      const options = blocksIn('docs/use/rate-limits.md').filter(
+        (one) => one.language === language && one.note === 'options',
+      )
       const statuses = options.map(async ({ text }) => {
         // This timeout must pass, so it is shortened instead of lengthened.
         const short = text.replace('2s', '500ms')

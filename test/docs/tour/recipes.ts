@@ -73,7 +73,7 @@ export class Project {
   /** The guide's only edit is a TTL that outlasts the test, so a lease that becomes free has been released. */
   static async create(t: Test, files: Record<string, string>): Promise<Project> {
     const project = new Project(t)
-    for (const { text } of blocksOf(readFileSync(join(ROOT, 'docs/guides/python-frameworks.md'), 'utf8')))
+    for (const { text } of blocksOf(readFileSync(join(ROOT, 'examples/python-frameworks.md'), 'utf8')))
       project.write(/^# (\S+)\n/.exec(text)![1]!, text.replaceAll('ttl="10s"', 'ttl="1h"'))
     for (const [name, text] of Object.entries(files)) project.write(name, text)
     await project.cluster.plan('n1')

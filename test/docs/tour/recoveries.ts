@@ -9,9 +9,9 @@ import { stepsBefore } from './pages.js'
 import { commandsUnder, Rehearsal, stepsUnder } from './rehearsal.js'
 import { missingProgram } from './walk.js'
 
-const ETCD_PAGE = 'docs/operations/etcd.md'
+const ETCD_PAGE = 'docs/appendix/etcd.md'
 const PRODUCTION_PAGE = 'docs/operations/move-to-etcd.md'
-const RAFT_PAGE = 'docs/operations/backup-and-recovery.md'
+const RAFT_PAGE = 'docs/run/backups.md'
 const FIRST = '127.0.0.1:7420'
 const PEERS = 'n1=127.0.0.1:7421,n2=127.0.0.1:7423,n3=127.0.0.1:7425'
 

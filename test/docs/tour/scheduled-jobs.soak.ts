@@ -13,7 +13,7 @@ t.test('Python continues where Node.js stopped, and SIGTERM ends each cleanly', 
   const env = { LEASEHOLD_URL: cluster.url(await cluster.serve('n1')) }
   const spans: number[][] = []
   for (const language of ['js', 'python'] as const) {
-    const source = sourceOf('docs/guides/scheduled-jobs.md', language, { '0 * * * *': '* * * * * *' })
+    const source = sourceOf('docs/use/schedules.md', language, { '0 * * * *': '* * * * * *' })
     const program = startProgram(t, language, source, env)
     await waitFor('two runs', () => spansOf(program).length >= 2)
     program.child.kill('SIGTERM')
@@ -29,7 +29,7 @@ t.test('Python continues where Node.js stopped, and SIGTERM ends each cleanly', 
 t.test("the guide's upsert replaces the row of a repeated span, and rejects a stale run", async (t) => {
   using db = new DatabaseSync(':memory:')
   db.exec('CREATE TABLE reports (previous_at PRIMARY KEY, scheduled_at, total, fencing_token)')
-  const upsert = db.prepare(sourceOf('docs/guides/scheduled-jobs.md', 'sql'))
+  const upsert = db.prepare(sourceOf('docs/use/schedules.md', 'sql'))
   const write = (scheduledAt: number, token: number) => upsert.run({ $1: 0, $2: scheduledAt, $3: 5, $4: token }).changes
   t.same([write(1, 7), write(2, 8), write(1, 7)], [1, 1, 0])
   t.match(db.prepare('SELECT scheduled_at FROM reports').all(), [{ scheduled_at: 2 }])

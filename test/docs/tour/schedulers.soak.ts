@@ -26,7 +26,7 @@ for (const [first, second] of [
     const cluster = new ProcessCluster(t)
     const env = { LEASEHOLD_URL: cluster.url(await cluster.serve('n1')) }
     const start = (language: Language): Program =>
-      startProgram(t, language, sourceOf('docs/guides/cron-once.md', language, EVERY_SECOND[language]), env)
+      startProgram(t, language, sourceOf('examples/cron-once.md', language, EVERY_SECOND[language]), env)
     const cli = (...args: string[]) => startLeasehold(args, env).done
 
     t.match(await cli(...RUN), { code: 0, out: 'ran\n' })

@@ -31,7 +31,7 @@ for (const { name, parentSpanContext, attributes } of spans) {
 t.test("each take and acquire is a child of the caller's span", async (t) => {
   const cluster = new ProcessCluster(t)
   const LEASEHOLD_URL = cluster.url(await cluster.serve('n1'))
-  const service = startProgram(t, 'js', sourceOf('docs/guides/tracing.md', 'js') + SERVICE, { LEASEHOLD_URL })
+  const service = startProgram(t, 'js', sourceOf('examples/tracing.md', 'js') + SERVICE, { LEASEHOLD_URL })
   t.equal(await exitOf(service), 0)
   t.equal(service.output(), 'checkout > take ok\ncheckout > acquire ok\ncheckout > acquire LEASE_HELD\n')
 })

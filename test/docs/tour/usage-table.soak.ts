@@ -14,7 +14,7 @@ import { createWorkspace, kill, opensslMissing, startServer } from './walk.js'
 
 const skip = postgresMissing ?? opensslMissing()
 const DAY_MS = 86_400_000
-const PAGE = readFileSync(join(ROOT, 'docs/operations/postgres.md'), 'utf8')
+const PAGE = readFileSync(join(ROOT, 'docs/appendix/postgres.md'), 'utf8')
 const recipe = (role: string): string => blocksOf(PAGE).find(({ text }) => text.includes(`CREATE ROLE ${role} `))!.text
 
 t.test('a bill can be read with SQL', { skip }, async (t) => {

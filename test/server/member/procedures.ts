@@ -1,4 +1,4 @@
-/** The procedures of docs/operations/ as tables of steps, and a sweep that also skips or repeats each step. */
+/** The manual's procedures as tables of steps, and a sweep that also skips or repeats each step. */
 import type { Test } from 'tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 

@@ -10,7 +10,7 @@ import { startCluster } from './support/cluster.js'
 
 const QUOTA = setKeyed('q', { allowances: ['1000000/month'] })
 const TAIL_ENTRIES = 8
-/** docs/operations/sizing.md states this bound. */
+/** docs/appendix/sizing.md states this bound. */
 const REPLAYED_ENTRIES_MAX = 1_024
 
 const itemFor = ({ machine }: MemoryMember, key: number) => itemOf(machine, 'q', `k${key}`, 1, EPOCH_MS)

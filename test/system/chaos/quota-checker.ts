@@ -26,7 +26,7 @@ export const LEAF_QUOTAS: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => na
 export const PER_KEY_QUOTA: ChaosQuota = { name: 'chaos/per-key', tokens: 40, perMs: 1_000, burst: 10, parent: null }
 /** A take by key may be charged 500 ms and a network delay before its call. */
 const PER_KEY_EARLY_MS = 1_000
-/** What a bucket holds beyond its burst, as docs/concepts/guarantees.md states it: 0.05 tokens, or 1 s of refill if less. */
+/** What a bucket holds beyond its burst, as protocol/spec/guarantees.md states it: 0.05 tokens, or 1 s of refill if less. */
 const spareOf = ({ tokens, perMs }: Bandwidth): number => Math.min(0.05, (1_000 * tokens) / perMs)
 
 /** One admission. `quota` indexes `LEAF_QUOTAS`. */

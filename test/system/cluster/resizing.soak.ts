@@ -1,5 +1,5 @@
 /**
- * Resizes a cluster of real servers from one member to five and back to one, following docs/operations/membership.md.
+ * Resizes a cluster of real servers from one member to five and back to one, following docs/appendix/raft.md.
  * Clients keep running: none may see an error, and no acknowledged write may be lost.
  */
 

@@ -1,4 +1,4 @@
-/** Runs the image and compose.yaml under Docker, as docs/operations/install.md does. */
+/** Runs the image and compose.yaml under Docker, as docs/reference/install.md does. */
 import type { Test } from '#tap'
 import type { Guest } from './guest.js'
 

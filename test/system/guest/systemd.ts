@@ -1,4 +1,4 @@
-/** Sets up the shipped units as docs/operations/one-server.md does, on one host, and checks them under systemd. */
+/** Sets up the shipped units as docs/run/one-server.md does, on one host, and checks them under systemd. */
 import type { Test } from '#tap'
 import type { Guest } from './guest.js'
 

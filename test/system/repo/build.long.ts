@@ -23,7 +23,7 @@ const FILES = {
   'package-lock.json': lockfile('1'),
   ...Object.fromEntries(['protocol', 'server', 'client', 'console'].map((name) => [`${name}/a.ts`, ''])),
   'tsconfig.base.json': '',
-  'docs/operations/runbook.md': '',
+  'docs/monitoring/runbook.md': '',
 }
 
 function writeIn(root: string, path: string, text: string): void {
@@ -53,7 +53,7 @@ t.test('a clone is installed and built exactly when it must be', async (t) => {
   write('.build-lock', String(spawnSync('true').pid))
   t.equal(mainPathIn(root), join(root, 'server/dist/cli/main.js'), 'or incomplete')
   t.equal(steps(), 'compile,package', 'after an interrupted build')
-  write('docs/operations/runbook.md', 'changed')
+  write('docs/monitoring/runbook.md', 'changed')
   t.equal(steps(), 'compile,package', 'after an edit of the runbook, which the console includes')
   write('server/dist/a.js.map')
   remove('server/a.ts')

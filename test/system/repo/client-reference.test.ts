@@ -7,7 +7,7 @@ import * as ratelimit from '@leasehold/client/ratelimit'
 import * as testing from '@leasehold/client/testing'
 import t from '#tap'
 
-const PAGE = readFileSync(new URL('../../../../docs/reference/client.md', import.meta.url), 'utf8')
+const PAGE = readFileSync(new URL('../../../../docs/reference/node.md', import.meta.url), 'utf8')
 
 /** Returns the names that do not begin a code span in `text`, alone or after `client.`. */
 const missingFrom = (text: string, names: readonly string[]): string[] =>

@@ -54,7 +54,7 @@ t.test('only the first command creates a cluster, which survives failures', { sk
 
 t.test('the admin key is rotated, and outlasts the loss of its volume', { skip, timeout: 600_000 }, async (t) => {
   const project = new ComposeProject(t, 'compose.postgres.yaml')
-  const page = readFileSync(join(ROOT, 'docs/operations/install.md'), 'utf8')
+  const page = readFileSync(join(ROOT, 'docs/reference/install.md'), 'utf8')
   const [, script] = /--entrypoint sh keys -c '(.+)' </.exec(page)!
   const nextKey = 'b'.repeat(64)
   const copyKey = async () =>

@@ -82,7 +82,7 @@ t.test('only the first command creates a cluster', { skip, timeout: 900_000 }, a
   await project.loseVolumes(...MEMBERS)
   await assertSameCluster("without the members' volumes")
 
-  const manual = readRepositoryFile('docs/operations/etcd.md')
+  const manual = readRepositoryFile('docs/appendix/etcd.md')
   /** Runs a documented command, which etcd rejects until its nodes have been connected for 5 s. */
   const etcdctl = (line: string, id = '') => {
     t.match(manual, containing(`docker compose exec e1 etcdctl ${line}`))

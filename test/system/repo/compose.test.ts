@@ -52,7 +52,7 @@ t.test('PostgreSQL is persistent and private, and the members have its password'
 t.test('on PostgreSQL, only the documented variable allows a new cluster', async (t) => {
   t.equal(settingsOf(onPostgres.services.n1!).bootstrap, 'never')
   t.equal(settingsOf(readComposeFile('compose.postgres.yaml', CREATE).services.n1!).bootstrap, 'auto')
-  for (const path of ['compose.postgres.yaml', 'docs/operations/install.md'])
+  for (const path of ['compose.postgres.yaml', 'docs/reference/install.md'])
     t.match(
       readRepositoryFile(path),
       /postgres.yaml\n[# ]*LEASEHOLD_BOOTSTRAP=auto docker compose up --build --wait/,
@@ -82,6 +82,6 @@ t.test('on etcd, only the documented variables allow a new cluster', async (t) =
   t.same(modes(onEtcd), ['existing', 'existing', 'existing', 'never', 'never', 'never'])
   t.same(modes(readComposeFile('compose.etcd.yaml', CREATE)), ['new', 'new', 'new', 'auto', 'auto', 'auto'])
   const assignments = Object.entries(CREATE).map((entry) => entry.join('='))
-  for (const path of ['compose.etcd.yaml', 'docs/operations/install.md'])
+  for (const path of ['compose.etcd.yaml', 'docs/reference/install.md'])
     t.match(readRepositoryFile(path), containing(`${assignments.join(' ')} docker compose up --build --wait`), path)
 })

@@ -1,4 +1,4 @@
-/** Builds the Dockerfile with buildah, and runs the image. docs/operations/install.md lists what this covers. */
+/** Builds the Dockerfile with buildah, and runs the image. docs/reference/install.md lists what this covers. */
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from '#tap'

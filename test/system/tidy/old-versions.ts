@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { type LintRule, matches } from './rule.js'
 
-const UPGRADE_PAGE = 'docs/operations/upgrades.md'
+const UPGRADE_PAGE = 'docs/run/upgrades.md'
 /** The clients' pages, which are a part of the manual. */
 const READMES = ['client/README.md', 'python/README.md']
 
@@ -22,7 +22,7 @@ export const oldVersionRule: LintRule = {
   rule: (path, text) =>
     isChecked(path) ? matches(text, OLD_VERSION, ([found]) => `"${found}" belongs in ${UPGRADE_PAGE}`) : [],
   invalid: [
-    { path: 'docs/concepts/pools.md', text: 'Clients of 0.7.0 do not receive it.' },
+    { path: 'docs/use/shards.md', text: 'Clients of 0.7.0 do not receive it.' },
     { path: 'docs/getting-started.md', text: 'It was added in v0.3.0.' },
     { path: 'docs/reference/http.md', text: 'It fails before format\n5.' },
     { path: 'docs/reference/http.md', text: 'Formats 3 and 4 lack it.' },
@@ -32,8 +32,8 @@ export const oldVersionRule: LintRule = {
   valid: [
     { path: UPGRADE_PAGE, text: '0.3.0 uses format 4.' },
     { path: 'protocol/formats.md', text: '0.3.0 uses format 4.' },
-    { path: 'docs/operations/install.md', text: `npm install ./leasehold-${current}.tgz` },
+    { path: 'docs/reference/install.md', text: `npm install ./leasehold-${current}.tgz` },
     { path: 'python/README.md', text: `pip install ./leasehold-${current}-py3-none-any.whl` },
-    { path: 'docs/operations/deploy.md', text: '10.0.1.0, 0.1.0.7, etcd 3.6.0, --hold-format N' },
+    { path: 'docs/run/containers.md', text: '10.0.1.0, 0.1.0.7, etcd 3.6.0, --hold-format N' },
   ],
 }

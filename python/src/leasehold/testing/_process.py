@@ -29,7 +29,7 @@ _OUTPUT_MAX = 4000
 _HOW_TO_INSTALL = (
     "The Python package does not include the server. Unpack leasehold-server-VERSION-PLATFORM.tar.gz and put its bin/ "
     "on the PATH, or run `npm install --global ./leasehold-VERSION.tgz`; `npm run release` builds both in a clone of "
-    f"Leasehold (see docs/operations/install.md). For a command elsewhere, set {COMMAND_VARIABLE}, or the pytest "
+    f"Leasehold (see docs/reference/install.md). For a command elsewhere, set {COMMAND_VARIABLE}, or the pytest "
     "option leasehold_test_server."
 )
 

@@ -43,7 +43,7 @@ const commandsIn = (text: string): string[] => [...text.matchAll(/["`]leasehold 
 for (const source of ['message', 'manual'])
   t.test(`the steps in the ${source} rotate the admin key`, async (t) => {
     const { oldKey, nextKey, message, start, statuses, run } = await refusedServer(t)
-    const page = readFileSync(join(ROOT, 'docs/operations/security.md'), 'utf8')
+    const page = readFileSync(join(ROOT, 'docs/run/security.md'), 'utf8')
     const [register, ...rest] = commandsIn(source === 'message' ? message : /### The admin key[^#]+/.exec(page)![0])
     await start(oldKey)
     t.same(await statuses(), [200, 401], 'the refused start changed nothing')

@@ -7,7 +7,7 @@ import { scratch, serving } from '../../../support/process.js'
 const read = (path: string) => readFileSync(new URL(`../../../../../docs/${path}`, import.meta.url), 'utf8')
 const alerts = read('monitoring/alerts.yaml')
 const dashboard = read('monitoring/dashboard.json')
-const runbook = read('operations/runbook.md')
+const runbook = read('monitoring/runbook.md')
 
 /** Metric names in expressions. A histogram's series map to its base name. */
 const metricsIn = (text: string) =>
@@ -25,7 +25,7 @@ t.test('a server exposes every metric that alerts, the dashboard and the manual 
     ['alerts.yaml', alerts, 12],
     ['dashboard.json', dashboard, 12],
     ['runbook.md', runbook, 2],
-    ['monitoring.md', read('operations/monitoring.md'), 2],
+    ['monitoring.md', read('run/monitoring.md'), 2],
   ] as const) {
     const named = metricsIn(text)
     t.ok(named.size >= atLeast, `${where} names ${named.size}`)
@@ -43,7 +43,7 @@ t.test('each alert has a summary, a severity and a runbook link', async (t) => {
   for (const rule of rules)
     t.match(
       rule,
-      /^Leasehold\w+\n {8}expr: (?:.|\n)+\n {8}labels: \{ severity: (?:page|ticket) \}\n {8}annotations:\n {10}summary: (?:".+"|>-(?:\n {12}.+)+)\n {10}runbook: docs\/operations\/runbook\.md#[a-z-]+\n/,
+      /^Leasehold\w+\n {8}expr: (?:.|\n)+\n {8}labels: \{ severity: (?:page|ticket) \}\n {8}annotations:\n {10}summary: (?:".+"|>-(?:\n {12}.+)+)\n {10}runbook: docs\/monitoring\/runbook\.md#[a-z-]+\n/,
     )
 })
 

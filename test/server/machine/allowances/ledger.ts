@@ -2,7 +2,7 @@
  * Seeded histories in which callers settle their own takes, checked against a ledger that has a line for each take.
  * The ledger knows the order of the log, and the machine only the `takenAtMs` of a settle. Their reports must agree.
  *
- * A take is left unsettled if one of the exceptions in docs/concepts/guarantees.md applies to it (see `#isExact`).
+ * A take is left unsettled if one of the exceptions in protocol/spec/guarantees.md applies to it (see `#isExact`).
  */
 import { deepStrictEqual, ok } from 'node:assert'
 import {

@@ -1,4 +1,4 @@
-/** Seeded properties of orderly exits, across pool sizes, shard sizes and paces. They state docs/concepts/pools.md. */
+/** Seeded properties of orderly exits, across pool sizes, shard sizes and paces. They state protocol/spec/pools.md. */
 import assert from 'node:assert/strict'
 import { OK } from '@leasehold/protocol'
 import fc from '../../../support/fast-check.js'

@@ -115,7 +115,7 @@ export function poison(fleet: Fleet, end: End, restart: Restart, forMs: number, 
   return { killed: killed.size, deadMax }
 }
 
-/** Checks the bounds that docs/concepts/pools.md states. */
+/** Checks the bounds that protocol/spec/pools.md states. */
 export function sweepContainment(t: Test, shape: Shape, forMs: number): void {
   const reach = shape.class === 'isolated' ? shape.k : shape.k + shape.r
   const failures: string[] = []

@@ -38,7 +38,7 @@ export const clusterEventOf = ({ event }: { readonly event: Event }): ClusterEve
 export const MOMENTS = ['start', 'middle', 'end'] as const
 export type Moment = (typeof MOMENTS)[number]
 
-/** The guarantees that depend on an entry point's own code. docs/concepts/guarantees.md states them. */
+/** The guarantees that depend on an entry point's own code. protocol/spec/guarantees.md states them. */
 export const GUARANTEES = [
   'one holder',
   'a holder learns of its loss',

@@ -37,7 +37,7 @@ export const quotaDifferences: readonly Difference[] = [
     usually: 'It throws',
     entryPoints: ['node'],
     instead: 'It is admitted',
-    describedIn: 'docs/concepts/quotas.md',
+    describedIn: 'protocol/spec/quotas.md',
     results: { 'rate: a wait ends in a restart, and the quota fails open': { sharedRate: 200 } },
   },
   {
@@ -60,7 +60,7 @@ export const quotaDifferences: readonly Difference[] = [
     usually: 'Each request waits for its timeout',
     entryPoints: PYTHON_ADAPTERS,
     instead: 'Most get 503 at once, which keeps workers free',
-    describedIn: 'docs/concepts/quotas.md',
+    describedIn: 'protocol/spec/quotas.md',
     results: { 'rate: with whenUnavailable deny, requests arrive late in a freeze of all members': { waits: false } },
   },
   {

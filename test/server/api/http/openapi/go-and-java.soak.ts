@@ -13,7 +13,7 @@ import { scratch } from '../../../../support/process.js'
 import { ProcessCluster } from '../../../../support/process-cluster.js'
 import { EtcdCluster, etcdMissing } from '../../../../support/system/etcd-cluster.js'
 
-const GUIDE = 'docs/guides/lock-over-http.md'
+const GUIDE = 'examples/lock-over-http.md'
 const GO_MOD = 'module tour\n\ngo 1.27\n\nrequire github.com/oapi-codegen/runtime v1.10.1\n'
 /** It must be escaped in a path. */
 const KEY = 'acme/eu 1+2%?'

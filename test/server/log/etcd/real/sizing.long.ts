@@ -10,7 +10,7 @@ import t from '#tap'
 import { HANG_MS } from '../../../../support/until.js'
 import { connect, Deployment, put, startEtcd, WITH_ETCD } from './deployment.js'
 
-const MANUAL = readFileSync(new URL('../../../../../../docs/operations/etcd.md', import.meta.url), 'utf8')
+const MANUAL = readFileSync(new URL('../../../../../../docs/appendix/etcd.md', import.meta.url), 'utf8')
 const KEYS = new Keys('/leasehold/prod/')
 /** etcd commits its database, and so updates its size, every 100 ms. */
 const COMMIT_INTERVAL_MS = 120
