@@ -8,13 +8,14 @@ import { createWorkspace, kill, startServer } from './walk.js'
 
 const PAGES = ['README.md', 'docs/getting-started.md']
 
-/** The programs of a page, each with the output that the page shows for it. */
+/** The programs of a page, each with the command that follows it, and that command's output if the page shows it. */
 function programsOf(page: string) {
   const steps = stepsOfPage(page)
   return steps.flatMap((step, at) => {
     if (step.kind !== 'file') return []
-    const output = steps.slice(at).find(({ kind }) => kind === 'output')!.text
-    return [{ name: step.name, source: step.text, output }]
+    const [command, next] = steps.slice(at + 1)
+    const output = next?.kind === 'output' ? next.text : null
+    return [{ name: step.name, source: step.text, command: command!.text, output }]
   })
 }
 
@@ -37,12 +38,17 @@ for (const pages of [PAGES, PAGES.toReversed()]) {
 
     const programs = pages.flatMap(programsOf)
     t.equal(programs.length, 4)
-    for (const { name, source, output } of programs) {
+    for (const { name, source, command, output } of programs) {
       writeFileSync(join(folder, name), adapt(source))
       for (const run of ['first', 'second']) {
-        const result = await terminal.run(`node ${name}`)
-        const expected = { code: 0, output: withoutCarryOver(output) }
-        t.strictSame({ ...result, output: withoutCarryOver(result.output) }, expected, `${name}, ${run} run`)
+        const result = await terminal.run(command)
+        t.equal(result.code, 0, `${name}, ${run} run`, result)
+        if (output !== null) t.equal(withoutCarryOver(result.output), withoutCarryOver(output))
+        else {
+          const dueTimes = result.output.match(/\S+Z$/gm) ?? []
+          t.ok(dueTimes.length > 1, 'the schedule has run', result)
+          t.same(dueTimes, [...new Set(dueTimes)], 'each due time ran once')
+        }
       }
     }
   })
