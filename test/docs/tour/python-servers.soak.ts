@@ -20,6 +20,14 @@ const WORK = `${STEP}
 def process_batch(partition, token):
     step("batch")
 `
+const ENDLESS_ROWS = `
+import time
+
+def read_rows():
+    while True:
+        time.sleep(0.02)
+        yield "row"
+`
 const WSGI = `
 import background
 
@@ -74,6 +82,20 @@ t.test('FastAPI under uvicorn', { skip }, async (t) => {
   const broken = project.python(main)
   t.equal(await exitOf(broken), 'SIGTERM', 'a task that ends stops the server')
   t.match(broken.output(), /background work has ended[\s\S]*the work must/)
+})
+
+t.test('a stream releases its lock when the caller disconnects', { skip }, async (t) => {
+  const project = await Project.create(t, { 'work.py': ENDLESS_ROWS })
+  // The garbage collector would also close the generator, at some later time.
+  const main = 'import gc, downloads, uvicorn; gc.disable(); uvicorn.run(downloads.app, port=0)'
+  const server = project.python(['-c', main])
+  const response = await fetch(`${await urlOf(project, server)}/export`)
+  const rows = response.body!.getReader()
+  await rows.read()
+  t.same(await project.holders('export'), [server.child.pid])
+  await rows.cancel()
+  await project.waitFor('the lock is released', async () => (await project.holders('export')).length === 0)
+  t.notMatch(server.output(), /Traceback/)
 })
 
 for (const flags of [
