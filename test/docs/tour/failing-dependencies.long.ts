@@ -112,7 +112,7 @@ t.test('a script whose work fails stops, releases its lock, and keeps the exit c
 
 t.test('the observer of an election survives an outage', async (t) => {
   await cluster.kill('n1')
-  const source = exampleOf('docs/guides/leader-election.md', 'observer.mjs', {
+  const source = exampleOf('examples/leader-election.md', 'observer.mjs', {
     'createClient()': `createClient({ endpoints: ['${url}'], timeout: '1s' })`,
   })
   const { output } = startProgram(t, 'js', source, {})

@@ -1,19 +1,25 @@
 /** Runs the Python programs of the guides to locks, leader election, semaphores and read-write locks. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import t from '#tap'
 import { pythonMissing } from '../../python/python.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { waitFor } from '../../support/until.js'
-import { stepsOfPage } from './pages.js'
+import { blocksOf } from './blocks.js'
+import { ROOT, stepsOfPage } from './pages.js'
 import { edited, sourceOf, startProgram } from './programs.js'
 import { countOf, exitOf, untilPrinted } from './recipes.js'
 
 const skip = pythonMissing()
+const [lock, leader, ...untested] = blocksOf(readFileSync(join(ROOT, 'docs/use/locks.md'), 'utf8')).flatMap((block) =>
+  block.language === 'python' ? block.text : [],
+) as [string, string, ...string[]]
 
 t.test('the Python programs', { skip }, async (t) => {
   const cluster = new ProcessCluster(t)
   const url = cluster.url(await cluster.serve('n1'))
-  const start = (page: string, edits: Record<string, string> = {}) =>
-    startProgram(t, 'python', sourceOf(page, 'python', edits), { LEASEHOLD_URL: url })
+  const run = (source: string) => startProgram(t, 'python', source, { LEASEHOLD_URL: url })
+  const start = (page: string, edits: Record<string, string> = {}) => run(sourceOf(page, 'python', edits))
   const untilLease = (name: string, holders: number, waiters: number) =>
     waitFor(`${name} has ${holders} holders and ${waiters} waiters`, async () => {
       const response = await fetch(`${url}/v1/leases/${encodeURIComponent(name)}`)
@@ -21,21 +27,21 @@ t.test('the Python programs', { skip }, async (t) => {
       return lease.holders?.length === holders && lease.waiters === waiters
     })
 
-  const exports = [start('docs/use/locks.md'), start('docs/use/locks.md')]
+  t.same(untested, [], 'every program is here')
+  const exports = [run(lock), run(lock)]
   t.same(await Promise.all(exports.map(exitOf)), [0, 0])
   const outputs = exports.map((one) => one.output()).sort()
   const first = Number(/\d+/.exec(outputs[0]!))
   const pagesOf = (token: number) => `token ${token}: page 1\ntoken ${token}: page 2\n`
   t.same(outputs, [first, first + 1].map(pagesOf))
 
-  const longTtl = { 'meta=': 'ttl="1h", meta=' }
-  const failing = start('docs/guides/leader-election.md', {
-    ...longTtl,
-    'time.sleep(1)': `assert lease.token > ${first + 2}; time.sleep(1)`,
-  })
+  const longTtl = { 'on_error=': 'ttl="1h", on_error=' }
+  const failing = run(
+    edited(leader, { ...longTtl, 'time.sleep(1)': `assert lease.token > ${first + 2}; time.sleep(1)` }),
+  )
   await untilPrinted(failing, `leading with token ${first + 3}`)
   await untilPrinted(failing, "the leader's work failed")
-  const standby = start('docs/guides/leader-election.md', longTtl)
+  const standby = run(edited(leader, longTtl))
   await untilLease('jobs/leader', 1, 1)
   t.equal(countOf(standby, 'leading'), 0)
   failing.child.kill('SIGTERM')
