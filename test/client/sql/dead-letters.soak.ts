@@ -1,11 +1,11 @@
-/** The partitions guide's dead-letter table: a row moves there only after its own error, and only behind the fence. */
+/** The outbox recipe's dead-letter table: a row moves there only after its own error, and only behind the fence. */
 import t from '#tap'
 import { modulesMissing } from '../../docs/tour/programs.js'
 import { waitFor } from '../../support/until.js'
 import { serverMissing } from './databases.js'
 import { Outbox } from './outbox.js'
 
-/** The guide's workers try each row alone from the sixth round on. */
+/** The recipe's workers try each row alone from the sixth round on. */
 const ROUNDS = 6
 
 /** Rejects the amount 13 as invalid, and every write while `outage` has a row. Sequences count despite a rollback. */

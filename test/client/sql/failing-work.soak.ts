@@ -1,5 +1,5 @@
 /**
- * The partitions guide's workers on PostgreSQL, with the guide's own timeouts, while their work fails in each common way.
+ * The outbox recipe's workers on PostgreSQL, with the recipe's own timeouts, while their work fails in each common way.
  * It prints the longest delay of a row, and what the cluster shows.
  */
 import { setTimeout as sleep } from 'node:timers/promises'

@@ -1,4 +1,4 @@
-/** Runs the partitions guide's workers on PostgreSQL, and disconnects, pauses, kills and redeploys them. */
+/** Runs the outbox recipe's workers on PostgreSQL, and disconnects, pauses, kills and redeploys them. */
 import { partitionOf } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { type Language, modulesMissing } from '../../docs/tour/programs.js'

@@ -1,4 +1,4 @@
-/** The partitions guide's outbox on a real database, with a producer, the guide's workers and a log of their effects. */
+/** The outbox recipe on a real database, with a producer, the recipe's workers and a log of their effects. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from '#tap'
 import { type Language, type Program, sourceOf, startProgram } from '../../docs/tour/programs.js'
@@ -6,7 +6,7 @@ import { ProcessCluster } from '../../support/process-cluster.js'
 import { waitFor } from '../../support/until.js'
 import { type Connection, type Database, startPostgres } from './databases.js'
 
-const GUIDE = 'docs/use/partitions.md'
+const RECIPE = 'examples/outbox.md'
 const SHORT_TTL = {
   js: { 'count: COUNT': "count: COUNT, ttl: '3s', renewFor: '5m'" },
   python: { 'count=COUNT': 'count=COUNT, ttl="3s", renew_for="5m"' },
@@ -48,7 +48,7 @@ export class Outbox {
     const [leader, database] = await Promise.all([cluster.serve('n1'), startPostgres(t)])
     const db = await database.connect()
     t.teardown(() => db.close())
-    await db.run(sourceOf(GUIDE, 'sql') + EFFECTS)
+    await db.run(sourceOf(RECIPE, 'sql') + EFFECTS)
     return new Outbox(t, database, db, cluster.url(leader))
   }
 
@@ -77,7 +77,7 @@ export class Outbox {
     }
   }
 
-  /** Changes only the count of the guide's program, and by default two timeouts. */
+  /** Changes only the count of the recipe's program, and by default two timeouts. */
   async start(language: Language, count: number, timeouts: 'short' | 'as printed' = 'short'): Promise<Worker> {
     const name = `${language}_${++this.#workers}`
     await this.db.run(`CREATE USER ${name} SUPERUSER`)
@@ -86,7 +86,7 @@ export class Outbox {
       js: `postgresql://${name}@/postgres?host=${path}`,
       python: `postgresql+pg8000://${name}@/postgres?unix_sock=${path}/.s.PGSQL.5432`,
     }[language]
-    const source = sourceOf(GUIDE, language, {
+    const source = sourceOf(RECIPE, language, {
       ...(timeouts === 'short' && { ...SHORT_TTL[language], "'5s'": "'2s'" }),
       'COUNT = 8': `COUNT = ${count}`,
     })
