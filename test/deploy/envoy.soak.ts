@@ -286,7 +286,7 @@ t.test('TLS', { skip }, async (t) => {
   const authority = new CertificateAuthority('test')
   const { cert, key, ca } = new CertificateFiles(t).write('member', authority.issue('leasehold'), [authority])
   const { upstreams } = await start(t, ['n1'], { LEASEHOLD_GATEWAY_TLS_CERT: cert, LEASEHOLD_GATEWAY_TLS_KEY: key })
-  const socket = snippet('transport_socket', 4, 'deploy/gateways/README.md').replace('ca.crt', ca)
+  const socket = snippet('transport_socket', 4).replace('ca.crt', ca)
   const edits = { '    connect_timeout': `${socket}    connect_timeout` }
   // Without panic mode, only a member that passes its health check gets calls.
   const [port, from] = [await startEnvoy(t, upstreams, { ...edits, '{ value: 1 }': '{ value: 0 }' }), newAddress()]
@@ -311,9 +311,7 @@ t.test('ext_authz with a client certificate instead of the secret, as in Envoy G
   ] as const) {
     const { cert, key, ca } = files.write(randomUUID(), authority.issue('envoy'), [members])
     const own = `tls_certificates: [{ certificate_chain: { filename: ${cert} }, private_key: { filename: ${key} } }]`
-    const socket = snippet('transport_socket', 4, 'deploy/gateways/README.md')
-      .replace('ca.crt', ca)
-      .replace('alpn_protocols: [h2]', own)
+    const socket = snippet('transport_socket', 4).replace('ca.crt', ca).replace('alpn_protocols: [h2]', own)
     const edits = { ...EXT_AUTHZ, '    connect_timeout': `${socket}    connect_timeout` }
     const [port, headers] = [await startEnvoy(t, { ...upstreams, secret: '' }, edits), newKey()]
     t.same(await four(() => visit(port, '/', headers)), statuses)

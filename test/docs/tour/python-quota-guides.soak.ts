@@ -13,7 +13,7 @@ const GUIDES = {
   'examples/login-protection.md': ['flask'],
   'docs/use/plans.md': [],
   'examples/subscriptions.md': [],
-  'docs/guides/invoices.md': [],
+  'examples/invoices.md': [],
   'examples/metering-llm-tokens.md': [],
   'examples/sharing-an-upstream-limit.md': ['httpx'],
   'docs/use/shards.md': ['flask', 'httpx'],

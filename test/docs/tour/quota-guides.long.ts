@@ -49,7 +49,7 @@ async function serve(t: Test, language: Language, source: string): Promise<strin
 t.test("the gateway guide's excerpts are in the shipped files", async (t) => {
   const files: Record<string, string> = { nginx: 'nginx.conf', caddyfile: 'Caddyfile' }
   const unindented = (text: string) => `\n${text.replaceAll(/^[ \t]+/gm, '')}\n`
-  const excerpts = blocksIn('docs/guides/rate-limit-at-a-gateway.md').filter(({ note }) => note === 'excerpt')
+  const excerpts = blocksIn('deploy/gateways/README.md').filter(({ note }) => note === 'excerpt')
   t.same(
     excerpts.map(({ language }) => language),
     Object.keys(files),
@@ -211,7 +211,7 @@ t.test('the Python invoice job writes what the Node.js job does, once', { skip }
 
   const folder = scratch(t)
   const job = (language: Language, file: string, edits: Record<string, string>) => {
-    const source = edited(programOf('docs/guides/invoices.md', 'invoice', language), edits)
+    const source = edited(programOf('examples/invoices.md', 'invoice', language), edits)
     const inFolder = source.replaceAll('invoices.jsonl', join(folder, file))
     return run(t, language, inFolder.replace(/(?<=checkpoint = (`|Path\(f"))/, join(folder, `${file}-`)))
   }

@@ -40,7 +40,7 @@ t.test('a bill can be read with SQL', { skip }, async (t) => {
     await waitFor('the member is ready', async () => (await fetch(`${env.LEASEHOLD_URL}/readyz`)).ok)
     return server
   }
-  const invoices = () => sh(psql(READER, sourceOf('docs/guides/invoices.md', 'sql')))
+  const invoices = () => sh(psql(READER, sourceOf('docs/use/plans.md', 'sql')))
 
   await sh(recipe('leasehold'))
   await sh(recipe('leasehold_reader'))

@@ -99,7 +99,7 @@ async function runBusiness(t: Test, signal: NodeJS.Signals): Promise<Record<'ser
     await members[at]!.end('SIGTERM')
     members[at] = await startMember(at)
   }
-  const query = sourceOf('docs/guides/invoices.md', 'sql')
+  const query = sourceOf('docs/use/plans.md', 'sql')
   const rows = await waitFor('the months have ended', async () => {
     const rows = await postgres.admin(query)
     return rows.length > 0 && rows

@@ -4,7 +4,7 @@ import type { Client } from '@leasehold/client'
 import { blocksOf } from '../../../docs/tour/blocks.js'
 import type { Invoice, Item } from './audit.js'
 
-const GUIDE = new URL('../../../../../docs/guides/invoices.md', import.meta.url)
+const GUIDE = new URL('../../../../../examples/invoices.md', import.meta.url)
 /** Small, so that a report has many pages. */
 const PAGE_KEYS = 4
 
