@@ -1,7 +1,7 @@
 // Package leasehold is the Go client of Leasehold, a coordination service. It has fenced locks, leader election,
 // schedules, rate limits and shuffle shards.
 //
-// One [Client] serves a whole program. Its goroutines exclude each other, as if they were separate processes.
+// Start with [New], which returns a [Client].
 package leasehold
 
 import (
@@ -21,7 +21,11 @@ const (
 	warningsMax  = 1000
 )
 
-// Client talks to one cluster. It is safe for concurrent use.
+// Client talks to one cluster. It is safe for concurrent use, and one client serves a whole program. Its goroutines
+// exclude each other from a lease, as if they were separate processes.
+//
+// Concurrent takes share HTTP requests, as do releases. A proxy that lists routes should allow POST /v1/batch, or each
+// of them needs its own request.
 type Client struct {
 	settings    *settings
 	secrets     *secrets
@@ -76,7 +80,9 @@ func New(config Config) (*Client, error) {
 // return and release its lease. A lease from [Client.Acquire] may still be in use, so it is left to expire.
 //
 // It waits up to 25 s for the cancels of abandoned takes, and then logs and returns a [*BillingLostError].
-// Afterwards, the client has no goroutines or connections.
+// Afterward, the client has no goroutines or connections.
+//
+// To shut down gracefully, first end the context of your calls, and wait for them to return.
 func (c *Client) Close() error { return c.close() }
 
 func (c *Client) shutDown() error {

@@ -24,12 +24,15 @@ const (
 // BillingLostError is returned by [Client.Close] if the cluster has not confirmed the cancel of some takes. Their
 // callers were not served, but their allowances may stay charged.
 type BillingLostError struct {
+	// Lost has the takes whose cancel is unconfirmed.
 	Lost []LostTake
 }
 
 // LostTake is a take that may stay charged.
 type LostTake struct {
+	// Quota is the name of its quota.
 	Quota string
+	// Take has its key, cost and plan.
 	Take
 }
 

@@ -7,18 +7,27 @@ import (
 	"time"
 )
 
-// The kinds of failure, for [errors.Is]. A call that its context ends returns an error that is [context.Canceled] or
+// These are the kinds of failure, for [errors.Is]. If a call's context ends, its error is [context.Canceled] or
 // [context.DeadlineExceeded]. After a deadline it is also ErrHeld or ErrUnavailable, if that is why the time ran out.
 var (
-	ErrHeld        = errors.New("leasehold: the lease is held")
-	ErrLost        = errors.New("leasehold: the lease is lost")
+	// ErrHeld means that the lease was still held at the end of the wait.
+	ErrHeld = errors.New("leasehold: the lease is held")
+	// ErrLost means that the lease or the worker's ID was lost, so another process may have it.
+	ErrLost = errors.New("leasehold: the lease is lost")
+	// ErrUnavailable means that the cluster gave no result in time.
 	ErrUnavailable = errors.New("leasehold: the cluster is unavailable")
-	ErrExceeded    = errors.New("leasehold: the quota is exceeded")
-	ErrNoWorker    = errors.New("leasehold: no worker of the shard is available")
-	ErrNotFound    = errors.New("leasehold: not found")
-	ErrForbidden   = errors.New("leasehold: the credential is rejected, or lacks a permission")
-	ErrInvalid     = errors.New("leasehold: invalid argument")
-	ErrClosed      = errors.New("leasehold: the client is closed")
+	// ErrExceeded means that [Client.Wait] cannot get its tokens before the deadline.
+	ErrExceeded = errors.New("leasehold: the quota is exceeded")
+	// ErrNoWorker means that no worker of the shard has succeeded.
+	ErrNoWorker = errors.New("leasehold: no worker of the shard is available")
+	// ErrNotFound means that the lease, quota or pool does not exist.
+	ErrNotFound = errors.New("leasehold: not found")
+	// ErrForbidden means that the credential is rejected, or lacks a permission.
+	ErrForbidden = errors.New("leasehold: the credential is rejected, or lacks a permission")
+	// ErrInvalid means that an argument is wrong.
+	ErrInvalid = errors.New("leasehold: invalid argument")
+	// ErrClosed means that the client is closed.
+	ErrClosed = errors.New("leasehold: the client is closed")
 )
 
 var kinds = map[string]error{
@@ -43,7 +52,7 @@ var kinds = map[string]error{
 	"CLOSED":            ErrClosed,
 }
 
-// Error has the details of a failure.
+// Error has the details of a failure. Get it from a returned error with [errors.AsType].
 type Error struct {
 	// Code is stable, and listed in the manual's reference of errors.
 	Code string

@@ -17,12 +17,17 @@ type LeaseInfo struct {
 
 // Holder is one grant of a lease.
 type Holder struct {
-	Name  string
+	// Name is the holder's name, as in [Config.Holder].
+	Name string
+	// Token is its fencing token.
 	Token int64
-	Slot  int
-	Meta  string
+	// Slot is its slot, from 0.
+	Slot int
+	// Meta is the text that it was acquired with.
+	Meta string
 	// State is "held", "offered" to a waiter that has yet to claim it, or "delayed" by its LockDelay.
-	State     string
+	State string
+	// Remaining is the time until that state ends, as of the read.
 	Remaining time.Duration
 }
 

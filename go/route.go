@@ -12,9 +12,10 @@ import (
 
 // RouteOptions are the options of [Pool.Route].
 type RouteOptions struct {
-	// Layer and Size are those of [ShardOptions].
+	// Layer is as in [ShardOptions].
 	Layer string
-	Size  int
+	// Size is as in [ShardOptions].
+	Size int
 	// Attempts is the most workers to try. Use 1 for a call that must not be repeated. By default, it tries them all.
 	Attempts int
 	// AttemptTimeout limits each call. Without it, a call to a worker that hangs is never retried.

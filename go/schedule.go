@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Missed says what happens to due times that pass during an outage, a pause or a run.
+// Missed selects what happens to due times that pass during an outage, a pause or a run.
 type Missed string
 
 const (
@@ -25,7 +25,8 @@ type ScheduleOptions struct {
 	// TimeZone is the IANA time zone of Cron. The default is UTC.
 	TimeZone string
 	// Every is the time between due times, counted from the Unix epoch.
-	Every  time.Duration
+	Every time.Duration
+	// Missed selects what happens to due times that were missed. The default is [MissedLatest].
 	Missed Missed
 	// Grace is how long a due time may wait before the job is overdue. The default is 5 minutes.
 	Grace time.Duration
@@ -56,7 +57,8 @@ type Run struct {
 	Attempt int
 	// IsManual is true if ScheduledAt is the time of an operator's trigger.
 	IsManual bool
-	Lease    *Lease
+	// Lease is the lease that the run holds.
+	Lease *Lease
 }
 
 type pollBody struct {

@@ -14,6 +14,7 @@ const knots = 4096
 
 // Worker is a member of a tenant's shard.
 type Worker struct {
+	// ID is the ID with which it joined, and Zone is its failure domain.
 	ID, Zone string
 	// State is "up", "down" or "cordoned". A worker that is down may only be cut off from the cluster.
 	State string

@@ -29,6 +29,7 @@ type Take struct {
 
 // Decision is the cluster's answer to a [Take].
 type Decision struct {
+	// Admitted is true if the caller may go ahead.
 	Admitted bool
 	// RetryAfter is how long a denied caller should wait.
 	RetryAfter time.Duration

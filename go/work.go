@@ -12,14 +12,20 @@ import (
 // ignoredAfter is within the 30 s that Kubernetes gives a pod.
 const ignoredAfter = 20 * time.Second
 
-// LeaseOptions are the options of [Client.WithLease]. The first six are those of [AcquireOptions].
+// LeaseOptions are the options of [Client.WithLease].
 type LeaseOptions struct {
-	TTL       time.Duration
-	Wait      time.Duration
-	NoWait    bool
-	Slots     int
+	// TTL is as in [AcquireOptions].
+	TTL time.Duration
+	// Wait is as in [AcquireOptions].
+	Wait time.Duration
+	// NoWait is as in [AcquireOptions].
+	NoWait bool
+	// Slots is as in [AcquireOptions].
+	Slots int
+	// LockDelay is as in [AcquireOptions].
 	LockDelay time.Duration
-	Meta      string
+	// Meta is as in [AcquireOptions].
+	Meta string
 	// RenewFor limits the whole work, which loses the lease after that. By default, the limit is an hour, or the TTL if
 	// that is longer, and starts over at each [Lease.Ensure].
 	RenewFor time.Duration
@@ -47,6 +53,9 @@ type Work func(ctx context.Context, lease *Lease) error
 // WithLease waits for a lease, renews it while work runs, and releases it once work has returned or panicked.
 // It returns the work's error. If the lease was lost, it returns [ErrLost], even if the work has succeeded.
 //
+// If ctx ends, so does the work's context. The lease is still renewed until the work returns. After a panic, the lease
+// is released, and the panic goes on.
+//
 // Leases are not reentrant: with the work's context, a call that would wait for the same lease returns [ErrInvalid].
 func (c *Client) WithLease(ctx context.Context, name string, options LeaseOptions, work Work) error {
 	o := options
@@ -63,8 +72,10 @@ func (c *Client) WithLease(ctx context.Context, name string, options LeaseOption
 }
 
 // Lead waits until this process is the leader, also through any outage, and runs work. If the lease is lost, it waits
-// for work to return, and campaigns again. Otherwise it releases the lease, and returns the work's result. Once ctx has
-// ended, it returns an error that is ctx.Err(), unless the work has returned another.
+// for work to return, and campaigns again. Otherwise it releases the lease, and returns the work's result.
+//
+// If ctx ends, so does the work's context. The lease is still renewed until the work returns. Lead then returns the
+// work's error, or else ctx.Err().
 func (c *Client) Lead(ctx context.Context, name string, options LeadOptions, work Work) error {
 	o := options
 	want := claim{name: name, AcquireOptions: AcquireOptions{TTL: o.TTL, LockDelay: o.LockDelay, Meta: o.Meta}, record: "leader"}

@@ -42,7 +42,12 @@ def _first_step(generator: AsyncGenerator[Any, Any]) -> Awaitable[Any]:
 
 
 class LeaseBlock:
-    """Use it in one `with` statement, or as the decorator of a function or a generator."""
+    """What `Client.lease` returns. Use it in one `with` statement, or as a decorator.
+
+    A decorated function holds the lease during each call, and a generator from its first step to its end. For
+    `async def`, use an `AsyncClient`. A function that returns a coroutine or an unstarted generator raises `TypeError`,
+    because that work would run after the release.
+    """
 
     _steps: Generator[Lease] | None = None
 
@@ -81,7 +86,7 @@ class LeaseBlock:
 
 
 class AsyncLeaseBlock:
-    """Use it in one `async with` statement, or as the decorator of a coroutine function or an async generator."""
+    """`LeaseBlock` for asyncio. Use it in one `async with` statement, or as a decorator."""
 
     # It uses no async generator: `asyncio.run` closes all of those at once, so that could release under running work.
     _acquisition: Acquisition | None = None

@@ -57,26 +57,32 @@ class _ClientBase:
         record_error_messages: bool = False,
         sessions: bool = True,
     ) -> None:
-        """Connects on first use.
+        """It connects on first use.
 
-        Without `endpoints`, it reads the variables that the CLI reads: LEASEHOLD_URL (default: http://127.0.0.1:7420),
-        LEASEHOLD_CLIENT, LEASEHOLD_CREDENTIAL_FILE, LEASEHOLD_CREDENTIAL, LEASEHOLD_CA, LEASEHOLD_CERT,
-        LEASEHOLD_CERT_KEY and LEASEHOLD_TLS_SERVER_NAME. Arguments override them. With `endpoints`, it reads none.
+        Without `endpoints`, as in `Client()`, it reads the environment variables that are named below. Arguments
+        override them. With `endpoints`, it reads no variable. Credential and certificate files are reread when they
+        change.
 
         Args:
-            endpoints: The members' URLs, as a list or separated by commas. A URL may have a path prefix.
-            name: The default holder name, and the principal if authentication is off.
-            credential: An API key or JWT.
-            credential_file: A file that contains one. It is reread when it changes, like the next three.
-            ca: A PEM file of the CAs to trust instead of the system's.
-            cert: A PEM file with a client certificate.
-            key: Its private key, unless `cert` contains it.
-            server_name: The name to verify in the members' certificates instead of their host names.
-            timeout: Seconds for a call with all its retries, in addition to any `wait`.
-            drift: The fraction of each grant's validity that is given up for clock error: at least 0.015.
+            endpoints: The URLs of the cluster's members, as a list or separated by commas (LEASEHOLD_URL). A URL may
+                have a path prefix. The default is `http://127.0.0.1:7420`.
+            name: The principal while authentication is off (LEASEHOLD_CLIENT). The argument also sets the default
+                holder name, but the variable does not. The default holder name is `HOST:PID`.
+            credential: An API key or JWT (LEASEHOLD_CREDENTIAL).
+            credential_file: A file that contains the credential (LEASEHOLD_CREDENTIAL_FILE). If both variables are set,
+                the file wins.
+            ca: A PEM file of the CAs to trust instead of the system's (LEASEHOLD_CA).
+            cert: A PEM file with a client certificate (LEASEHOLD_CERT).
+            key: A PEM file with the certificate's private key, if `cert` does not contain it (LEASEHOLD_CERT_KEY).
+            server_name: The name to verify in the members' certificates instead of their host names
+                (LEASEHOLD_TLS_SERVER_NAME).
+            timeout: The limit for a call with all its retries, in addition to any `wait`.
+            drift: The fraction of each lease's validity that is given up for clock error: at least 0.015.
             record_error_messages: Whether the cluster records the messages of exceptions that jobs, leaders and
                 partitions raise, besides their class and code. Everyone who may read the lease sees them.
-            sessions: Whether a busy client upgrades connections to WebSockets, on which takes and locks are faster.
+            sessions: Whether a client that makes 32 or more calls a second switches to WebSockets, on which takes and
+                locks are faster. It stays on HTTP if a proxy refuses them. Pass False if a proxy must see every
+                request.
         """
         name, credential, server_name, drift = plain(name), plain(credential), plain(server_name), plain(drift)
         settings = Settings(name, credential, credential_file, ca, cert, key, server_name)
@@ -109,7 +115,7 @@ class _ClientBase:
 
     @property
     def draining(self) -> bool:
-        """Whether `close(drain=...)` has been called. A loop of your own should then start no more work."""
+        """Whether `Client.close` has started a drain. A loop of your own should then start no more work."""
         return self._transport.activity.draining
 
     def __repr__(self) -> str:
@@ -122,15 +128,26 @@ class _ClientBase:
 class Client(_ClientBase):
     """A blocking client. Share one among threads, and keep using it after `fork`.
 
-    A duration is a number of seconds, a timedelta, or a string such as "250ms" or "10s".
+    A `Duration` is a number of seconds, a timedelta, or a string such as "250ms" or "10s".
+
+    While no member responds, the client sends only renewals, releases and occasional probes. Other calls wait in the
+    client, and raise `UNREACHABLE` at their timeout. The error's `executed` is "no" if nothing was sent.
+
+    A proxy between the client and the cluster must allow `POST /v1/quotas/cancel`. It must also forward the header
+    `Leasehold-Sequence`, or acquires count toward the cluster's limit on idempotency records. A proxy's redirect, 401
+    or 403 counts as an outage. Variables such as `HTTPS_PROXY` are ignored.
     """
 
     _runtime = Runtime
 
     def acquire(self, name: str, **options: Unpack[LeaseOptions]) -> Lease:
-        """Acquires a lease, or raises `LeaseHeldError` after `wait`. If interrupted, it leaves the queue.
+        """Acquires a lease that you renew and release yourself. `Client.lease` is simpler for most locks.
 
-        Only `ensure()`, `renew()` and a `renew_for()` block renew it, also if you use it in a `with` statement.
+        It raises `LeaseHeldError` if the lease is still held after `wait`. If the call is interrupted, it leaves the
+        queue.
+
+        Only `Lease.ensure`, `Lease.renew` and a `Lease.renew_for` block renew this lease. A `with` statement releases
+        it at its end, but does not renew it.
         """
         acquisition = Acquisition(self._transport, name, options)
         try:
@@ -140,13 +157,13 @@ class Client(_ClientBase):
             raise
 
     def lease(self, name: str, **options: Unpack[BlockOptions]) -> LeaseBlock:
-        """Holds a lease for a `with` block, or for each call of a decorated function or generator.
+        """Holds a lease during a `with` block, or during each call of a decorated function or generator.
 
-        The lease is renewed while the work runs, so `ttl` only sets how soon a crash is noticed. `renew_for` limits the
-        whole work. Without it, the limit is 1 hour or a longer `ttl`, and starts over at each `ensure()` or `renew()`.
-        With `renew_on_use`, only those two renew the lease, so hung work loses it after one TTL.
+        It raises `LeaseHeldError` if the lease is still held after `wait`. The lease is renewed while the work runs, so
+        `ttl` only sets how soon a crash is noticed.
 
-        Leaving the block raises `LeaseLostError` if the lease ended, `renew_for` passed or a drain timed out first.
+        A loss does not interrupt the block. Leaving the block raises `LeaseLostError` if the lease ended, `renew_for`
+        passed or a drain timed out first. If the block itself raises, its own exception propagates instead.
         """
         return LeaseBlock(self._transport, name, options)
 
@@ -162,7 +179,7 @@ class Client(_ClientBase):
         return (lease_info_of(row) for row in Listing(self._transport, "leases", prefix))
 
     def revoke(self, name: str, *, token: int | EllipsisType = ...) -> int | None:
-        """Ends every grant of a lease, or only the one with `token`, whoever holds it. Meant for operators.
+        """Ends every grant of a lease, or only the one with `token`, whoever holds it. It is meant for operators.
 
         Returns the fencing token of the revoked grant (the oldest of several), or None if there was none.
         """
@@ -178,15 +195,24 @@ class Client(_ClientBase):
         on_error: LeadErrorCallback | None = None,
         **options: Unpack[BlockOptions],
     ) -> None:
-        """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or `stop` is set.
+        """Waits until this process is the leader, and then calls `work(lease)` repeatedly. Each call is a round.
 
-        Each call starts with `ensure` seconds of validity, by default a quarter of the TTL. It is renewed like a block
-        of `lease`, but the default `renew_for` is 5 minutes. If the lease is lost, it campaigns again.
+        The lease is renewed as in a block of `Client.lease`, but two defaults differ. `wait` has no limit, and
+        `renew_for` limits each round to 5 minutes or a longer `ttl`. The cluster records the outcome of each round.
 
-        If `work` raises, the lease is released. With `on_error`, that function gets the exception, and the next
-        campaign follows a backoff with full jitter that doubles from 0.5 s to 30 s. It also gets failed campaigns, and
-        a `LeaseLostError` after a loss or a call that outlasted `renew_for`. If it raises, so does this call. Without
-        `on_error`, this call logs the work's exception and raises it. The cluster records the outcome of each call.
+        - If a round returns "stop", this call releases the lease and returns. It raises `LeaseLostError` if the lease
+          had already ended.
+        - If the lease is lost, it campaigns again. If a fence rejects a write, call `Lease.renew`, so that the loss is
+          noticed.
+        - If a round raises, it releases the lease. Without `on_error`, it then logs the exception and raises it. With
+          `on_error`, it campaigns again after a backoff with full jitter, which doubles from 0.5 s to 30 s.
+
+        Args:
+            ensure: The validity with which each round starts. The default is a quarter of `ttl`.
+            stop: Once this event is set, the call returns after the running round.
+            on_error: `on_error(error)` gets the exceptions of rounds and of failed campaigns. It also gets a
+                `LeaseLostError` after a loss, or after a round that outlasted `renew_for`. If it raises, so does this
+                call.
         """
         call = Callback("the work", work, ["lease"], is_async=False)
         options.setdefault("wait", math.inf)
@@ -218,26 +244,37 @@ class Client(_ClientBase):
         cleanup: Callable[[int, Lease, Any], object] | None = None,
         on_error: ErrorCallback | None = None,
     ) -> None:
-        """Shares `count` partitions evenly with the other workers of `name`, and works on this one's until it stops.
+        """Shares `count` partitions evenly with the other workers of `name`, and works on its share until it stops.
 
-        Each partition that it owns has a thread, which calls `setup`, then `work` repeatedly, and then `cleanup`.
+        Python and Node.js workers can share a group. Each partition that this worker owns has a daemon thread, with a
+        copy of the caller's context variables. The thread calls `setup`, then `work` repeatedly, and then `cleanup`.
+        For several hundred partitions in one process, prefer an `AsyncClient`, and raise `ttl` to 30 s or more.
+
+        The event `ending` is set when a call should return: the partition must move or is lost, `renew_for` has passed,
+        or the worker shuts down. A thread is not interrupted if its lease is lost.
 
         Args:
-            work: One round, `work(partition, lease, ending)`, with the result of any `setup` as a fourth argument.
-                `ending` is set when the round should return. If it raises, it is retried. After three failures in a
-                row, or a timeout, the partition is released, and starts again with `setup`, perhaps on another worker.
-            count: 1 to 1,000. A worker stands by while the group's oldest worker has another count.
-            ttl: How long the partitions of a crashed worker stay unavailable. The default is 10 s.
-            renew_for: The longest that a call may take. Without it, the limit is 5 minutes or a longer `ttl`, and
-                starts over at each `ensure()` or `renew()`.
-            renew_on_use: During a call, only `ensure()` and `renew()` renew the lease, so a hung call loses it after
-                one TTL. A call starts with at least a quarter of `ttl`.
-            concurrency: The most calls of `work`, `setup` and `cleanup` that run at once: 1 to 1,000. The other
-                partitions wait their turn, and are renewed meanwhile. A call stops counting once its lease has ended.
-            stop: Starts the shutdown. A signal handler may set it.
-            setup: `setup(partition, lease, ending)` returns the state. It is retried like a round.
-            cleanup: `cleanup(partition, lease, state)` runs before the release, and also after a loss.
-            on_error: `on_error(error, partition or None)` replaces the warning. If it raises, so does this call.
+            work: `work(partition, lease, ending)` does one round, such as one batch, and returns a `PartitionDecision`.
+                With `setup`, it gets that function's result as a fourth argument. If it raises, it is retried. After
+                three failures in a row, or a timeout, the partition is released. It then starts again with `setup`,
+                perhaps on another worker.
+            count: The number of partitions: 1 to 1,000. A worker stands by while the group's oldest worker has another
+                count.
+            ttl: See `LeaseOptions.ttl`. The partitions of a crashed worker move after this time.
+            renew_for: See `BlockOptions.renew_for`. It limits each call. The default is 5 minutes or a longer `ttl`.
+            renew_on_use: See `BlockOptions.renew_on_use`. It applies during each call, which starts with at least a
+                quarter of `ttl`.
+            concurrency: The most calls of `work`, `setup` and `cleanup` that run at once in this worker: 1 to 1,000. By
+                default, there is no limit. The other partitions wait their turn, and are renewed meanwhile. A call
+                stops counting once its lease has ended.
+            holder: See `LeaseOptions.holder`.
+            stop: Setting this event shuts down this worker, but not the others. A signal handler may set it.
+            setup: `setup(partition, lease, ending)` runs when the worker gets a partition, and returns its state. It is
+                retried like a round.
+            cleanup: `cleanup(partition, lease, state)` runs before the release, and also after a loss. It does not run
+                if `setup` has not succeeded.
+            on_error: `on_error(error, partition)` replaces the warnings about failed calls, lost partitions and
+                standing by. `partition` may be None. If it raises, so does this call.
         """
         options = Options(
             name,
@@ -272,37 +309,47 @@ class Client(_ClientBase):
         retry_delay: Duration | None = None,
         timeout: Duration | None = None,
     ) -> RunResult[T]:
-        """Runs a scheduled job in only one of the processes that call this at about the same time. The others skip it.
+        """Runs `work(lease)` in only one of the processes that call this at about the same time. The others skip it.
 
         The lease stays held until the work has ended and `at_least` has passed, even if the work raises or the process
-        dies. The call does not wait for that. To let another caller try, the work calls `lease.release()`. Raises
-        `LeaseLostError` if the lease ended, `renew_for` passed or a drain timed out before the work ended.
+        dies. The call does not wait for that. To let another caller try, the work calls `Lease.release`.
 
-        The cluster records each run's outcome. The call returns only if it ran the work, or another caller is running
-        it or has succeeded. It raises `JobFailedError` if the job has failed in another caller and this one does not
-        repeat it, `LeaseHeldError` if the lease is held but the cluster knows of no run, and `CLOSED` during a drain.
+        The cluster records each run's outcome. The call returns a `RunResult` only if it ran the work, or another
+        caller is running it or has succeeded. Otherwise it raises:
+
+        - `JobFailedError`, if the job has failed in another caller, and this one does not repeat it.
+        - `LeaseHeldError`, if the lease is held without a recorded run, as under a plain lock.
+        - `LeaseLostError`, if the lease ended, `renew_for` passed or a drain timed out before the work ended.
+        - `CLOSED`, during a drain.
+
+        An interruption is a failed run. That includes `KeyboardInterrupt`, `SystemExit` (also with 0), a cancellation,
+        and an exception from a signal handler, such as Celery's soft time limit. It propagates at once, and leaves any
+        further attempt to other callers.
 
         Args:
-            renew_for: The longest that a run may take. Without it, the limit is a day, and starts over at each
-                `ensure()` or `renew()`.
-            renew_on_use: Only `ensure()` and `renew()` renew the lease, so a hung run loses it after one TTL. Without
-                `attempts`, the TTL is at least `at_least`.
+            at_least: How long other calls are skipped, from the start of the run: up to a day.
+            renew_for: See `BlockOptions.renew_for`. It limits each run. The default is a day.
+            renew_on_use: See `BlockOptions.renew_on_use`.
+            ttl: How long the lease outlasts a crash. Without `attempts`, a longer `at_least` replaces it. With
+                `attempts`, it must outlast any step that holds the GIL or blocks gevent.
+            holder: See `LeaseOptions.holder`.
             attempts: Declares the job safe to repeat, and sets the most runs for one scheduled time, among all callers:
                 1 to 100. A caller that finds the job running waits. If a run raises or its holder dies, one caller
-                repeats it after a backoff. If the last one fails, its caller raises the work's exception, and the
-                others `JobFailedError`. An interruption is a failed run too, but ends this call at once. A caller that
-                arrives after `at_least` waits until the earlier attempts have ended, and then has its own.
+                repeats it after a backoff. If the last run fails, its caller raises the work's exception, and the
+                others raise `JobFailedError`. A caller that arrives after `at_least` waits until the earlier attempts
+                have ended, and then has attempts of its own.
             expect_every: The cluster shows the job as overdue when no success is this recent: 1 s to 400 days. Choose
                 the schedule's interval plus the longest run.
-            wait: With `attempts`, the longest that this caller waits for the runs of others. If one is then running,
-                the caller is skipped, and its result has `running`. Between two attempts, it raises `JobFailedError`.
-                Set it if a run can outlast the schedule's interval, or callers pile up. Only a caller that is still
-                waiting can repeat a run whose holder dies. The default is no limit.
-            retry_delay: With `attempts`, the backoff after the first failed run: up to 1 hour, and 1 s by default. It
+            wait: With `attempts`, the longest that this caller waits for the runs of others. The default is no limit.
+                If the wait ends during a run, the call is skipped, and `RunResult.running` is true. If it ends between
+                two attempts, the call raises `JobFailedError`. Set it if a run can outlast the schedule's interval, or
+                callers pile up. Also set it under Celery, whose time limits include the wait. Only a caller that is
+                still waiting can repeat a run whose holder dies.
+            retry_delay: With `attempts`, the backoff after the first failed run: 1 ms to 1 hour. The default is 1 s. It
                 doubles with each attempt, up to 30x.
-            timeout: For how long the call keeps trying to start the job in an outage: up to 1 day. The default is the
-                longer of `at_least` and `wait`, at most 5 minutes, and at least the client's timeout. A call that is
-                delayed in this way is skipped if a run has started since `at_least` before it began.
+            timeout: For how long the call keeps trying to start the job in an outage: up to a day. The default is the
+                longer of `at_least` and a stated `wait`, but at most 5 minutes, and at least the client's timeout. A
+                call that is delayed in this way is skipped if a run has started since `at_least` before the call began.
         """
         call = Callback("the work", work, ["lease"], is_async=False)
         once = partial(run_once, at_least=at_least, ttl=ttl, holder=holder, timeout=timeout)
@@ -315,33 +362,24 @@ class Client(_ClientBase):
     ) -> Schedule:
         """Stores a schedule, and calls `work(run)` in a background thread for each run that this process claims.
 
-        Every replica makes the same call, and one of them gets each run. It raises if the schedule is invalid or
-        forbidden. In an outage it warns after the client's timeout, returns, and keeps trying.
+        Every replica makes the same call, and one of them gets each `ScheduledRun`. The call raises if the cluster
+        refuses the schedule, or if this client already runs it. In an outage, it logs a warning after the client's
+        timeout, returns, and keeps trying.
 
-        The thread does not keep the process alive: a script calls `wait()` on the result. `close()` stops the claims.
-        So do the end of `with Client()` and the exit, which also wait for a run. A forked child inherits no worker.
+        The thread does not keep the process alive, so that Django's commands, gunicorn and Celery can exit. A script
+        therefore calls `Schedule.wait` on the result. `Client.close` stops the claims. So do the end of `with Client()`
+        and the process's exit, which also wait for a run.
 
-        Args:
-            cron: The due times: five fields, six with seconds first, or such as "@daily".
-            time_zone: With `cron`, an IANA name or a `ZoneInfo`. The default is UTC.
-            every: Instead of `cron`, the time between due times, counted from the Unix epoch: at least 1 s.
-            missed: For due times that pass during an outage, a pause or a run. "latest" (default): one run, for the
-                last. "all": one run for each, in order. "skip": like "latest", but only within `grace`.
-            grace: A due time that has not started after this long makes the job overdue. The default is 5 minutes.
-            jitter: Delays each start by a fixed time below this, from a hash of the name.
-            attempts: The most runs for one due time, among all workers: 1 (default) to 100.
-            retry_delay: With `attempts`, the first backoff: 1 s by default. It doubles with each attempt, up to 30x.
-            ttl: How soon a crash is noticed. The default is 10 s.
-            renew_for: As for `run_once`, like `renew_on_use` and `holder`.
-            on_error: `on_error(error)` replaces the warning of a failed run, a lost lease or an outage. The worker goes
-                on, even if it raises.
+        A forked child inherits no worker, so with `gunicorn --preload`, call this after the fork. Each schedule has its
+        own thread. For many hundreds, prefer an `AsyncClient`.
         """
         return Schedule(run(start_schedule(self._transport, name, work, Lease, options)))
 
     def pause_schedule(self, name: str, duration: Duration | None = None) -> None:
-        """Starts no run until `resume_schedule`, or for `duration`. Afterward, the schedule's `missed` applies.
+        """Starts no run on any worker until `Client.resume_schedule`, or for `duration`.
 
-        Like the next three, it needs the permission to revoke the lease, and raises JOB_NOT_FOUND without a schedule.
+        Afterward, the schedule's `missed` applies. Pausing, resuming, triggering and skipping need the permission to
+        revoke the lease. They raise `JOB_NOT_FOUND` if the schedule does not exist.
         """
         run(control_schedule(self._transport, name, "pause", duration))
 
@@ -352,14 +390,16 @@ class Client(_ClientBase):
     def trigger_schedule(self, name: str) -> None:
         """Asks for one run, also during a pause, and does not wait for it.
 
-        It is for the first failed span, or else the due time that is waiting, or else a new due time of now.
+        The run covers the first of `JobInfo.failed_spans`. If there is none, it is for the due time that is waiting, or
+        else for a new due time of now.
         """
         run(control_schedule(self._transport, name, "trigger"))
 
     def skip_schedule(self, name: str) -> None:
-        """Gives up the failed spans, or if there are none, a pending retry and the due times that are waiting.
+        """Gives up `JobInfo.failed_spans`. If there are none, it gives up a pending retry and the waiting due times.
 
-        Except with `missed="all"`, the next run still covers their span. It raises JOB_CONFLICT during a run.
+        With `missed="all"`, their time is left uncovered. Otherwise the next run still covers it. The call raises
+        `JOB_CONFLICT` during a run.
         """
         run(control_schedule(self._transport, name, "skip"))
 
@@ -371,11 +411,17 @@ class Client(_ClientBase):
         """Yields jobs, leaders and partition groups: the failing, overdue and unowned ones first, and then by name.
 
         It reads in pages, so one whose status changes meanwhile may be missing, or appear twice.
+
+        Args:
+            prefix: Lists only the names that start with this.
+            status: Lists only those with this status.
         """
         return (job_summary_of(row) for row in Listing(self._transport, "jobs", prefix, status))
 
     def delete_job(self, name: str) -> bool:
         """Deletes the records of a job, a leader or a partition group, which never changes who may run.
+
+        Until the last run's `at_least` ends, callers of `Client.run_once` may then raise `LeaseHeldError`.
 
         Returns False if there was nothing to delete, also if an attempt whose response was lost had deleted it.
         """
@@ -396,25 +442,29 @@ class Client(_ClientBase):
     def set_quota(self, name: str, **settings: Unpack[QuotaSettings]) -> int:
         """Creates a quota or replaces its settings, and returns its version. Usage is kept.
 
-        Omitted settings take their defaults, except that `allowances` (also those of a plan), `time_zone`, `plans` and
-        `total` stay as they are. `allowances=[]`, `plans={}` and `total=None` remove them. Omitting what the quota's
-        keys need, such as `per_key`, raises QUOTA_CONFLICT.
+        Omitted settings take their defaults, but `allowances` (also those of a plan), `time_zone`, `plans` and `total`
+        stay as they are. `allowances=[]`, `plans={}` and `total=None` remove them. Omitting what the quota's keys need,
+        such as `per_key`, raises `QUOTA_CONFLICT`.
         """
         return run(set_quota(self._transport, name, settings))
 
     def update_quota(self, name: str, *, if_version: int | None = None, **update: Unpack[QuotaUpdate]) -> int:
         """Changes only the settings that it names, and returns the version. It needs `quota:read` and `quota:set`.
 
-        A limit replaces the one with the same period, or is added. It never creates a quota. The member merges it into
-        the current version. If that is not `if_version`, it raises VERSION_CHANGED.
+        It never creates a quota.
+
+        Args:
+            if_version: Raises `VERSION_CHANGED` if the current version is another one. By default, the change is merged
+                into whichever version is current.
         """
         return run(update_quota(self._transport, name, if_version, update))
 
     def delete_quota(self, name: str, *, keep_usage: bool = True, **unknown: NoReturn) -> bool:
         """Deletes a quota. Returns False if there was nothing to delete.
 
-        Its usage, assigned plans and anchors stay readable until their windows are dropped, and apply again if the
-        quota returns. `keep_usage=False` erases them, also those that an earlier delete has kept.
+        Args:
+            keep_usage: Whether its usage, assigned plans and anchors stay readable until their windows are dropped.
+                They apply again if the quota returns. False erases them, also those that an earlier delete has kept.
         """
         return run(delete_quota(self._transport, name, keep_usage, unknown))
 
@@ -423,36 +473,65 @@ class Client(_ClientBase):
         return run(take_all(self._transport, items))
 
     def pool(self, name: str, *, max_age: Duration = 1.0, file: FilePath | None = None) -> Pool:
-        """Returns a handle to a pool, without a request. All handles of one pool share its map.
+        """Returns a handle to a pool, without a request.
 
-        From the first lookup on, a thread refreshes the map every `max_age`. `file` keeps a copy, so that a process
-        that starts during an outage can route.
+        All handles of one pool share its map, so you can call this for each request. From the first lookup on, a daemon
+        thread refreshes the map until the client is closed.
+
+        A forked child inherits the map, and refreshes it from its first lookup on. If no refresh could run for over
+        5 s, lookups wait up to 0.1 s for one. That happens in such a child, and in a serverless function between
+        requests.
+
+        Args:
+            max_age: The time between refreshes, which is at least 0.1 s.
+            file: Keeps a copy of the map, so that a process that starts during an outage can route. Python and Go
+                processes can share the file, but Node.js has another format.
         """
         return Pool(self._transport, name, max_age, file)
 
     def update_pool(self, name: str, *, if_version: int | None = None, **update: Unpack[PoolUpdate]) -> int:
-        """Like `update_quota`, for a pool. It needs `pool:read` and `pool:set`."""
+        """Changes only the settings that it names, and returns the version. It needs `pool:read` and `pool:set`.
+
+        Args:
+            if_version: See `Client.update_quota`.
+        """
         return run(update_pool(self._transport, name, if_version, update))
 
     def close(self, *, drain: Duration | None = None) -> None:
-        """Closes the client, so that further calls raise CLOSED.
+        """Closes the client. It never releases a lease under a running block, round or job.
 
-        Without `drain`, it waits for no work. A running block, round or job is still renewed, within its `renew_for`,
-        and releases with its outcome. Any other lease can be released, but no longer renewed.
+        **Without `drain`,** it waits for no work, and calls and loops raise `CLOSED`. A running block, round or job is
+        still renewed, within its `renew_for`, and releases with its outcome. Any other lease can be released, but not
+        renewed, so it is left to expire. Schedules claim no further run.
 
-        With `drain`, it shuts a service down. `lead` and `partitions` return after their running rounds, `run_once`
-        and schedules start no run, and other work runs on. Once no work, lease or acquire with a finite wait is left,
-        or after `drain`, the client closes: remaining work gets the loss signal, and has 2 s to end and release its
-        lease. Leases without a block are released at once. No lease is released under a running block, round or job.
+        **With `drain`,** it shuts a service down. During the drain, `Client.draining` is true, and:
 
-        A call during a drain waits for it, and does not change it. In a signal handler, or in this client's own work,
-        the call returns at once instead. The process does not exit before the drain has finished.
+        - `Client.lead` and `Client.partitions` finish their rounds, run `cleanup`, release and return.
+        - `Pool.serve` shuts its worker down, and returns.
+        - Schedules claim no further run.
+        - A new call of `Client.run_once` raises `CLOSED`. So does one that waits for another caller's attempt, or for
+          the end of an outage.
+        - Blocks and running jobs go on, and are renewed as before. Other calls work as usual.
 
-        A take in flight that may be billed is canceled, and raises CLOSED.
+        The drain ends once no loop, block, job, lease, background settle or refund, or acquire with a finite `wait` is
+        left. At the latest, it ends after `drain`. The client then closes:
 
-        While settles, refunds or cancels of takes can still change a bill, it waits for them, until 25 s after the
-        call or the start of the drain. It then raises `BillingLostError`, once. The end of a `with` block that has
-        raised logs them instead.
+        - Each remaining block, round or run gets the loss signal, as from `Lease.on_lost`. The call waits up to 2 s for
+          them. When such work ends, it releases its lease and raises `LeaseLostError`.
+        - A lease from `Client.acquire` without a running block is released at once.
+        - `Pool.serve` skips the rest of its `grace`.
+
+        In a signal handler, or in this client's own work, the call only starts the drain, and returns at once. Anywhere
+        else, `close()` waits for the drain, and does not change it. So do the end of `with Client()` and the process's
+        exit. Hung work on the main thread keeps the process alive.
+
+        **Billing.** A take in flight that may be billed is canceled, and raises `CLOSED`. The call waits for the
+        settles, refunds and cancels that can change a bill, until 25 s after the call or the start of the drain. A
+        normal exit waits for them too. Quotas that are known to have only rates cause no such wait.
+
+        If the cluster has not confirmed them by then, this call or the end of `with Client()` raises
+        `BillingLostError`, once. A `with` block that has raised logs a warning for each instead, and its own exception
+        propagates. An exit and the end of an ASGI lifespan also log warnings.
         """
         run(close(self._transport, drain))
 
@@ -467,7 +546,13 @@ class Client(_ClientBase):
 
 
 class AsyncClient(_ClientBase):
-    """`Client` for asyncio. Canceling a task cancels its acquire, or releases the lease of its `async with` block."""
+    """`Client` for asyncio. Canceling a task cancels its acquire, or releases the lease of its `async with` block.
+
+    A cancellation does not stop a thread that the task awaits, so hold the lease in that thread, with a `Client`.
+
+    Between steps that block the event loop, the client renews its leases by itself, which blocks the loop for up to
+    1 s. On Windows, it needs a `SelectorEventLoop`.
+    """
 
     _runtime = AsyncioRuntime
 
@@ -506,7 +591,11 @@ class AsyncClient(_ClientBase):
         on_error: LeadErrorCallback | None = None,
         **options: Unpack[BlockOptions],
     ) -> None:
-        """See `Client.lead`. If an `on_lost` callback cancels the work, it campaigns again."""
+        """See `Client.lead`.
+
+        If an `on_lost` callback cancels the work, that ends only the round, and it campaigns again. Any other
+        cancellation ends the call.
+        """
         call = Callback("the work", work, ["lease"], is_async=True)
         options.setdefault("wait", math.inf)
         acquisition = Acquisition(self._transport, name, options, block=True, recording=Recording("leader"))
@@ -584,7 +673,10 @@ class AsyncClient(_ClientBase):
         work: Callable[[ScheduledRun[AsyncLease]], Awaitable[object]],
         **options: Unpack[ScheduleOptions],
     ) -> AsyncSchedule:
-        """See `Client.schedule`. The end of the event loop cancels the task of a run, so stop or drain first."""
+        """See `Client.schedule`. The work runs in a task.
+
+        The end of the event loop cancels a run, which has then failed, so stop or drain first.
+        """
         return AsyncSchedule(await start_schedule(self._transport, name, work, AsyncLease, options))
 
     async def pause_schedule(self, name: str, duration: Duration | None = None) -> None:

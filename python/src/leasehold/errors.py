@@ -15,7 +15,14 @@ _LOST_LISTED_MAX = 5
 
 
 class LeaseholdError(Exception):
-    """A failed call. `executed` is "unknown" if the request may have taken effect. `retry_after` is in seconds."""
+    """A failed call, and the base of the client's errors. It can be pickled.
+
+    Attributes:
+        code: A stable name for the error, such as "UNREACHABLE".
+        retryable: Whether the same call may succeed later.
+        executed: "unknown" if the request may have taken effect, and otherwise "no".
+        retry_after: The seconds to wait before another call.
+    """
 
     reason: str | None = None
     """Which case of its code this is, if the member has named one."""
@@ -54,7 +61,13 @@ class InvalidArgumentError(LeaseholdError, ValueError):
 
 
 class LeaseHeldError(LeaseholdError):
-    """The lease was not granted within `wait`. `holder` is None if the cluster did not name one."""
+    """The lease was not granted within `wait`.
+
+    Attributes:
+        lease_name: The lease's name.
+        holder: A current holder, or None if the cluster did not name one.
+        meta: That holder's `meta`.
+    """
 
     def __init__(
         self, detail: str, holder: str | None = None, meta: str | None = None, *, lease_name: str = ""
@@ -74,9 +87,14 @@ class JobHeldError(LeaseHeldError):
 
 
 class LeaseLostError(LeaseholdError):
-    """The grant with this fencing `token` has ended, for this `reason`.
+    """A grant of a lease has ended.
 
-    The loss signal also carries one when `renew_for` has passed, and the lease is about to expire.
+    `Lease.on_lost` and `Lease.wait_lost` also give one when `renew_for` has passed, and the lease is about to expire.
+
+    Attributes:
+        reason: Why it has ended, such as "expired" or "revoked".
+        lease_name: The lease's name.
+        token: The grant's fencing token.
     """
 
     reason: str
@@ -90,10 +108,13 @@ class LeaseLostError(LeaseholdError):
 
 
 class QuotaExceededError(LeaseholdError):
-    """Too few tokens; none were taken. `reason` is "paused", "blocked" or None.
+    """The quota has too few tokens. None were taken.
 
-    `limits` has each of the key's rates and allowances, unless there is only one rate. `exhausted` names those that
-    ran out, and has "total" if the key has used its share of the quota's total.
+    Attributes:
+        reason: "paused", "blocked" or None.
+        limits: See `Admission.limits`.
+        exhausted: The names of the limits that ran out. It has "total" if the key has used its share of the quota's
+            total.
     """
 
     def __init__(self, quota: str, retry_after: float, reason: str | None, limits: tuple[Limit, ...] = ()) -> None:
@@ -112,7 +133,11 @@ class QuotaExceededError(LeaseholdError):
 
 
 class UsageDroppedError(LeaseholdError):
-    """A usage report would omit a window that had usage. `complete_since` is the earliest `ended_since` that works."""
+    """A usage report would omit a window that had usage.
+
+    Attributes:
+        complete_since: The earliest `ended_since` that works.
+    """
 
     def __init__(self, detail: str, complete_since: datetime) -> None:
         super().__init__("USAGE_DROPPED", detail)
@@ -132,10 +157,14 @@ class JobFailure:
 
 
 class JobFailedError(LeaseholdError):
-    """The job has failed, and nobody is running it. `failure` is the last one, or None if that is unknown.
+    """The job has failed, and nobody is running it.
 
-    Its last attempt failed, or this caller has no `attempts`, or its `wait` ended between two of them.
-    `__cause__` is what this caller's own attempt raised, if it made one.
+    Its last attempt failed, or this caller has no `attempts`, or its `wait` ended between two of them. `__cause__` is
+    what this caller's own attempt raised, if it made one.
+
+    Attributes:
+        lease_name: The job's name.
+        failure: The last failure, or None if that is unknown.
     """
 
     def __init__(self, name: str, failure: JobFailure | None, remedy: str | None = None) -> None:
@@ -152,9 +181,11 @@ class LostCorrection:
     """A correction of a bill that the cluster has not confirmed. It may still have been applied."""
 
     kind: Literal["settle", "refund", "cancel"]
-    """A cancel is that of a take whose caller got no admission."""
+    """What was not confirmed. A cancel is that of a take whose caller got no admission."""
     quota: str
+    """The name of the quota."""
     key: str
+    """The key that may be billed wrongly."""
     tokens: int
     """The actual cost of a settle, the tokens to refund, or the cost of the canceled take."""
 
@@ -164,7 +195,11 @@ class LostCorrection:
 
 
 class BillingLostError(LeaseholdError):
-    """`close()` gave up on the settles, refunds or cancels in `lost`. The client is closed all the same."""
+    """`Client.close` gave up on some settles, refunds or cancels. The client is closed all the same.
+
+    Attributes:
+        lost: A `LostCorrection` for each of them.
+    """
 
     def __init__(self, lost: Sequence[LostCorrection]) -> None:
         listed = ", ".join(map(str, lost[:_LOST_LISTED_MAX]))
@@ -176,14 +211,20 @@ class BillingLostError(LeaseholdError):
 
 @dataclass(frozen=True)
 class RouteFailure:
-    """A failed attempt of `route`."""
+    """A failed attempt of `Pool.route`."""
 
     worker: ShardWorker
+    """The worker that was called."""
     error: Exception
+    """What the call raised."""
 
 
 class ShardUnavailableError(LeaseholdError):
-    """No worker has served the tenant. `failures` has every attempt in order, and is empty if none could be made."""
+    """No worker has served the tenant.
+
+    Attributes:
+        failures: A `RouteFailure` for every attempt, in order. It is empty if no attempt could be made.
+    """
 
     def __init__(self, detail: str, failures: Sequence[RouteFailure] = (), retryable: bool = False) -> None:
         detail += "".join(f"; {one.worker.id}: {one.error!r:.200}" for one in failures)

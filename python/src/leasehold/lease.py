@@ -32,27 +32,47 @@ from ._transport.transport import CLEANUP_TIMEOUT, Transport
 from .errors import InvalidArgumentError, JobHeldError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
+"""What follows a round of `Client.lead`: another round, or the release of the lease."""
 TTL_DEFAULT = 10.0
 _GRANT = ("token", "slot", "ttlMs", "remainingMs", "clusterMs")
 
 
 class LeaseOptions(TypedDict, total=False):
-    """The keyword arguments of `acquire`."""
+    """The keyword arguments of `Client.acquire`. `Client.lease` and `Client.lead` take them too."""
 
     ttl: Duration
+    """The time to live: how long the lease outlasts its last renewal. The default is 10 s."""
     wait: Duration
+    """How long to queue for a lease that is held, up to `math.inf`. The default is 0.
+
+    A waiter can lose its place in a failover if its client has over 50 waiters.
+    """
     slots: int
+    """The most holders that may share the lease. The default is 1."""
     priority: int
+    """A waiter with a higher priority is served first. The default is 0."""
     lock_delay: Duration
+    """How long the lease stays unavailable after an expiry or a revocation. The default is 0."""
     holder: str | None
+    """The name that others see on the lease. The default is the client's holder name."""
     meta: str | None
+    """Text that `Client.get` shows to others, such as an address."""
 
 
 class BlockOptions(LeaseOptions, total=False):
-    """The keyword arguments of `lease` and `lead`."""
+    """The keyword arguments of `Client.lease` and `Client.lead`."""
 
     renew_for: Duration | None
+    """The longest that the lease is renewed for the work: up to 365 days.
+
+    For a block, the default is 1 hour or a longer `ttl`. A default limit starts over at each `Lease.ensure` or
+    `Lease.renew`, but a stated one does not.
+    """
     renew_on_use: bool
+    """If true, only `Lease.ensure` and `Lease.renew` renew the lease, so hung work loses it after one TTL.
+
+    It cannot be combined with `renew_for`.
+    """
 
 
 _OPTIONS = BlockOptions.__optional_keys__
@@ -598,7 +618,7 @@ def _on_lost(
 
 
 class Renewal:
-    """What `renew_for()` returns: a context manager for `with` or `async with`."""
+    """What `Lease.renew_for` returns: a context manager for `with` or `async with`."""
 
     def __init__(self, grant: Grant, duration: Duration) -> None:
         self._grant, self._work = grant, Work(check_renew_for(duration), "nested")
@@ -641,6 +661,7 @@ class _LeaseBase:
     def __init__(self, grant: Grant) -> None:
         self._grant = grant
         self.name: str = grant.given_name
+        """The name that it was acquired with."""
         self.token: int = grant.token
         """The fencing token. Send it with every write to the protected resource."""
         self.slot: int = grant.slot
@@ -648,6 +669,7 @@ class _LeaseBase:
         self.slots: int = grant.slots
         """The `slots` that it was acquired with. For a partition, that is `count`."""
         self.ttl: float = grant.ttl
+        """Its time to live, in seconds."""
 
     @property
     def remaining(self) -> float:
@@ -668,14 +690,17 @@ class _LeaseBase:
         return self._grant.failed_rounds
 
     def check(self) -> None:
-        """Raises `LeaseLostError` unless the lease is valid. It sends nothing."""
+        """Raises `LeaseLostError` if the lease is not valid. It sends nothing."""
         self._grant.check_usable()
 
     def renew_for(self, duration: Duration) -> Renewal:
         """Renews the lease in the background while a `with` block runs, for at most `duration`.
 
-        It can extend a default limit, but not a stated `renew_for`, and shortens neither. Its end counts as a use, like
-        `ensure`. Leaving the block releases nothing, and raises `LeaseLostError` if the loss signal came first.
+        Use it for one long step, also with `renew_on_use` or `Client.acquire`. It can extend a default `renew_for`, but
+        not a stated one, and shortens neither. Its end counts as a call of `Lease.ensure`.
+
+        Leaving the block releases nothing. It raises `LeaseLostError` if the loss signal, as from `Lease.on_lost`, came
+        during the block.
         """
         return Renewal(self._grant, duration)
 
@@ -687,22 +712,28 @@ class _LeaseBase:
 
 
 class Lease(_LeaseBase):
-    """A held lease. It is renewed in the background only while a block, round or job runs under it."""
+    """A held lease. It is renewed in the background only while a block, round or job runs under it.
+
+    Renewals come from a thread, which cannot run while a call holds the GIL or blocks gevent's loop. Call
+    `Lease.ensure` between such steps.
+    """
 
     def ensure(self, seconds: Duration = 0.0) -> None:
-        """Returns once `seconds` of validity are left, renewing if necessary or if under half the TTL is left.
+        """Returns once `seconds` of validity are left. It renews if less than that, or than half the TTL, is left.
 
-        Raises `LeaseLostError` if the lease has ended. A failed renewal raises only if less than `seconds` is left.
-        Each call starts the default `renew_for` of the running block, round or job over. Once `renew_for` has
-        passed, it does not renew, and raises `LeaseLostError` if less than `seconds` is left.
+        With the default `drift`, `seconds` must be under 90% of the TTL. It raises `LeaseLostError` if the lease has
+        ended. A failed renewal raises only if less than `seconds` is left.
+
+        Each call starts the default `renew_for` of the running block, round or job over. Once `renew_for` has passed,
+        it does not renew, and raises `LeaseLostError` if less than `seconds` is left.
         """
         self._grant.watch.note_use()
         run(self._grant.ensure(seconds))
 
     def renew(self) -> None:
-        """Renews the lease now, and counts as a use like `ensure`.
+        """Renews the lease now. Like `Lease.ensure`, it starts the default `renew_for` over.
 
-        Raises `LeaseLostError` if it has ended, or `renew_for` has passed.
+        Raises `LeaseLostError` if the lease has ended, or `renew_for` has passed.
         """
         self._grant.watch.note_use()
         run(self._grant.renew())
@@ -712,13 +743,17 @@ class Lease(_LeaseBase):
         return run(self._grant.free())
 
     def wait_lost(self, timeout: Duration | None = None) -> LeaseLostError | None:
-        """Waits until the lease is lost or released, or `renew_for` has passed. Returns why, or None on timeout."""
+        """Waits until the lease is lost or released, or `renew_for` has passed, and returns why.
+
+        It returns None after `timeout`. It checks for a revocation about every 2 s.
+        """
         return run(_wait_lost(self._grant, timeout))
 
     def on_lost(self, callback: LossCallback) -> Callable[[], None]:
-        """Calls `callback` once, in a new thread, if the lease is lost or `renew_for` passes. A release is no loss.
+        """Calls `callback(error)` once, in a new thread, if the lease is lost or `renew_for` passes.
 
-        Returns a function that unregisters it.
+        A release is no loss. The callback stays registered across rounds, until you call the function that this
+        returns.
         """
         return _on_lost(self._grant, callback, lambda call: threading.Thread(target=call, daemon=True).start())
 

@@ -16,14 +16,21 @@ class LeaseHolder:
     """One grant of a lease. Durations are in seconds."""
 
     holder: str
+    """The holder's name."""
     token: int
+    """Its fencing token."""
     slot: int
+    """Its slot, from 0."""
     slots: int
+    """The `slots` that it was acquired with."""
     ttl: float
+    """Its time to live."""
     remaining: float
     """The time until the state ends, as of the read. It is no proof that the holder may still work."""
     state: Literal["held", "offered", "delayed"]
+    """"held", "offered" to a waiter that has yet to claim it, or "delayed" by its `lock_delay`."""
     meta: str | None
+    """The `meta` that it was acquired with."""
 
 
 @dataclass(frozen=True)
@@ -31,10 +38,13 @@ class LeaseInfo(LeaseHolder):
     """A lease, described by its oldest holder."""
 
     name: str
+    """The lease's name."""
     waiters: int
+    """The number of callers in its queue."""
     holders: tuple[LeaseHolder, ...]
-    """Oldest first, and at most 1,000."""
+    """Its grants, oldest first, and at most 1,000."""
     holder_count: int
+    """The number of all its grants."""
 
 
 async def get(transport: Transport, name: str, superseded: Callable[[], bool] | None = None) -> LeaseInfo | None:

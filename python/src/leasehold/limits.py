@@ -19,9 +19,11 @@ class Limit:
     name: str
     """An allowance's period, such as "month", a rate's, such as "1m", or "total"."""
     kind: Literal["rate", "allowance"]
+    """Whether it refills steadily, or at the end of a calendar window."""
     limit: int
     """A rate's burst, or an allowance's tokens plus those granted for this window."""
     remaining: int
+    """The tokens that are left."""
     window: float
     """The time in which a rate's empty bucket fills, or the length of an allowance's current window."""
     reset: float
@@ -39,7 +41,7 @@ class PendingPlan:
     """The plan that a key changes to at its renewal."""
 
     plan: str | None
-    """None removes the assigned plan."""
+    """The new plan. None removes the assigned plan."""
     at_ms: int
     """The instant of the change, in milliseconds since the Unix epoch."""
 
@@ -51,7 +53,7 @@ class PendingPlan:
 
 @dataclass(frozen=True)
 class PlanChange:
-    """A key's plans after `set_plan` with `at_renewal`."""
+    """A key's plans after `Quota.set_plan` with `at_renewal`."""
 
     plan: str | None
     """The plan that is assigned now."""
@@ -76,14 +78,16 @@ class _WithPendingPlan:
 
 @dataclass(frozen=True, repr=False)
 class KeyState(_WithPendingPlan):
-    """A key of a per-key quota. `remaining` and `limit` are the smallest of all its limits."""
+    """A key of a per-key quota, from `Quota.get_key`."""
 
     remaining: int
+    """See `Admission.remaining`."""
     limit: int
+    """See `Admission.limit`."""
     reset: float
     """The seconds until `remaining` equals `limit` again."""
     limits: tuple[Limit, ...]
-    """Empty if the only limit is one rate."""
+    """See `Admission.limits`."""
     plan: str | None
     """The plan that is assigned to the key in the cluster."""
     anchor: int | None
@@ -100,11 +104,15 @@ class PlanUsage:
     """The part of a `Usage` that was taken under one plan. Its amounts have the same meanings."""
 
     plan: str | None
-    """None for the quota's own limits."""
+    """The plan, or None for the quota's own limits."""
     used: int
+    """See `Usage.used`."""
     reserved: int
+    """See `Usage.reserved`."""
     cleared: int
+    """See `Usage.cleared`."""
     cleared_reserved: int
+    """See `Usage.cleared_reserved`."""
 
     @property
     def billable(self) -> int:
@@ -114,15 +122,20 @@ class PlanUsage:
 
 @dataclass(frozen=True)
 class Usage:
-    """A key's usage in the window from `start` up to `end`."""
+    """A key's usage in one calendar window."""
 
     key: str
+    """The key."""
     per: Period
+    """The length of the window."""
     start: datetime
+    """When the window starts."""
     end: datetime
+    """When the next window starts."""
     used: int
     """The tokens that count toward the allowance."""
     granted: int
+    """The tokens that `Quota.grant` has added for this window."""
     plan: str | None
     """For an ended window, the plan of its last take. Otherwise the key's assigned plan."""
     reserved: int = 0
@@ -145,20 +158,25 @@ class Assignment(_WithPendingPlan):
     """A key that has an assigned plan, a pending plan or an anchor."""
 
     key: str
+    """The key."""
     plan: str | None
+    """The plan that is assigned now."""
     anchor: int | None
     """The day on which its months start."""
 
 
 @dataclass(frozen=True)
 class Subscription:
-    """A key's plan after `subscribe`, and its month from `start` up to `end`."""
+    """A key's plan and month after `Quota.subscribe`."""
 
     plan: str | None
+    """The plan, or None for the quota's own limits."""
     anchor: int
     """The day on which its months start."""
     start: datetime
+    """When the month starts."""
     end: datetime
+    """When the next month starts."""
     replayed: bool
     """Whether an earlier attempt or call made the subscription."""
 

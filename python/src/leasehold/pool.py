@@ -31,7 +31,7 @@ class _PoolBase:
 
     @property
     def stale(self) -> bool:
-        """Whether the cluster last confirmed the map more than 5 s beyond `max_age` ago, or never."""
+        """True if the cluster has not confirmed the map for `max_age` plus 5 s, or has never confirmed it."""
         mirror = self._transport.pools.get(self._name)
         return mirror is None or clock.uptime() - mirror.confirmed_at >= self._max_age + STALE_AFTER
 
@@ -51,12 +51,21 @@ class _PoolBase:
 
 
 class Pool(_PoolBase):
-    """A pool of workers. Once it has the map of a stateless pool, lookups and routing work through any outage."""
+    """A pool of workers, from `Client.pool`. Once it has the map of a stateless pool, it routes through any outage.
+
+    Attributes:
+        name: The pool's name.
+    """
 
     def shard_of(self, tenant: str, *, size: int | None = None, layer: str = "") -> Shard:
-        """Computes the tenant's shard. The first call gets the map, and later ones send no request.
+        """Computes the tenant's shard from the map of a stateless pool.
 
-        `size` overrides the shard size. Shards of different `layer`s are independent.
+        The first lookup gets the map, and raises if the pool has no workers yet. Later ones send no request. In an
+        outage, they use the last map without waiting, and `Pool.stale` becomes true.
+
+        Args:
+            size: Overrides the pool's shard size.
+            layer: Names a tier of your system. Shards of different layers are independent.
         """
         return run(self._shard_of(tenant, size, layer))
 
@@ -78,7 +87,9 @@ class Pool(_PoolBase):
         Args:
             attempts: The most workers to try, by default all. Use 1 for a call that must not be repeated.
             retry_if: `retry_if(error, worker)` returns whether another worker might succeed. If not, the error is
-                raised as it is.
+                raised as it is. By default, every error is retried.
+            size: See `Pool.shard_of`.
+            layer: See `Pool.shard_of`.
         """
         what, look_up = self._describe(tenant), partial(self._shard_of, tenant, size, layer)
         return cast(T, run(route(what, look_up, call, is_async=False, attempts=attempts, retry_if=retry_if)))
@@ -93,27 +104,21 @@ class Pool(_PoolBase):
     ) -> None:
         """Joins the pool as the worker `id`, and calls `work(worker, ending)` repeatedly in a thread, until it stops.
 
-        Each return checks in, so a worker whose round hangs goes down. It works on through an outage, and joins again.
+        Each call is a round, and returns a `ServeDecision`. Each return checks in, so a worker whose round hangs goes
+        down. A round that can take over half of the TTL must call `ServingWorker.check_in`. The work goes on through an
+        outage, and the worker then joins again.
 
-        To shut down, it leaves the pool, works on for `grace`, sets `ending`, and waits for `drain` and the last round.
-        "stop", `stop`, `close(drain=...)` and an interruption start that. So does a takeover or a removal, after which
-        it raises `LeaseLostError`. If the work raises, the worker leaves as a crash, and this call raises that error.
+        To shut down, the worker leaves the pool, works on for `grace`, sets the event `ending`, and waits for `drain`
+        and the last round. How the call ends depends on the cause:
+
+        - After "stop", `stop` or a drain of the client, it returns.
+        - After Ctrl-C, it raises that. A second Ctrl-C skips the rest of the shutdown.
+        - After a takeover, or a removal by an operator, it raises `LeaseLostError`.
+        - If the work raises, so does this call. The worker leaves as a crash, and `ending` is set at once.
+        - After `Client.close` without a drain, it raises `CLOSED`, and skips the `grace`.
 
         Args:
-            meta: What routers get, such as the worker's address. The pool's `meta_bytes_max` must allow for it.
-            zone: Its failure domain. A shard takes workers from each zone in turn.
-            weight: Its relative share of the tenants within its zone: 1 to 1,000.
-            ttl: How long it stays up without a check-in. The default is 10 s.
-            takeover: The first join takes the ID at once from another process, such as a predecessor that has crashed.
-            wait: How long it waits for such a process to expire otherwise. The default is twice `ttl`, plus 1 s.
-            keep_place: It keeps its tenants at a shutdown, for a restart under the same ID.
-            grace: The time for routers to learn that it has left. The default is 3 s.
-            drain: `drain()` finishes the requests in flight, for example by closing a server.
-            drain_timeout: The limit for that and the last round. The default is 20 s.
-            health: `health()` is called before the first join, and then every second. While it raises, returns False
-                or times out, no round starts and the worker does not check in, so it goes down after `ttl`.
-            health_timeout: The limit for each check. The default is 5 s.
-            on_error: `on_error(error)` replaces the warnings. If it raises, that counts as a failure of the work.
+            stop: Setting this event starts the shutdown.
         """
         run(WorkerLoop(self._transport, self._name, id, work, stop, options, is_async=False).run())
 

@@ -62,14 +62,18 @@ _UNCHECKED = Admission(admitted=True, charged=0, remaining=0, limit=0, reset=0.0
 
 class _NamedQuota(TypedDict):
     quota: str
+    """The name of the quota."""
 
 
 class QuotaItem(_NamedQuota, total=False):
-    """One item of `take_all`: the name of a quota, and the arguments of `try_take`."""
+    """One item of `Client.take_all`, such as `{"quota": "api", "key": 42, "cost": 5}`."""
 
     cost: int
+    """See `Quota.try_take`."""
     key: Key | None
+    """See `Quota.try_take`."""
     plan: str | None
+    """See `Quota.try_take`."""
 
 
 async def take_all(transport: Transport, items: Iterable[QuotaItem]) -> Admission:
@@ -407,16 +411,27 @@ class AsyncReservation:
 
 
 class Quota:
-    """A rate limit. A per-key quota needs `key`: a string, or an integer or UUID that stands for its string form."""
+    """A rate limit, from `Client.quota`. A take is a request for some of its tokens.
+
+    Attributes:
+        name: The quota's name.
+    """
 
     def __init__(self, transport: Transport, name: str) -> None:
         self._quota = AsyncQuota(transport, name)
         self.name = name
 
     def try_take(self, cost: int = 1, *, key: Key | None = None, plan: str | None = None) -> Admission:
-        """Takes tokens if they are available.
+        """Takes tokens if they are available. It asks the cluster, but does not wait for tokens.
 
-        It is sent again after a lost response, and each attempt can charge a rate. An allowance is charged once.
+        If no member is reachable, it raises within the client's `timeout`. It is sent again after a lost response, and
+        each attempt can charge a rate. An allowance is charged once. A background thread cancels a take that was
+        abandoned.
+
+        Args:
+            cost: The number of tokens.
+            key: Selects the bucket, such as a customer's ID. A per-key quota needs it.
+            plan: One of the quota's plans. A plan that `Quota.set_plan` has assigned to the key overrides it.
         """
         return run(self._quota.try_take(cost, key=key, plan=plan))
 
@@ -431,33 +446,47 @@ class Quota:
     ) -> Admission:
         """Waits for tokens, in order of arrival. Raises `QuotaExceededError` if they cannot arrive within `wait`.
 
-        It retries through an outage until `wait` ends, by default forever. There are two exceptions if this client has
-        learned from an earlier take that the quota's `whenUnavailable` is "allow". Both apply once the outage has
-        lasted for the client's `timeout`:
+        In an outage, it keeps trying, for up to one client `timeout` beyond `wait`. Two kinds of take end earlier, if
+        this client has learned from an earlier take that the quota's `when_unavailable` is "allow". Both end once the
+        outage has lasted for the client's `timeout`:
 
-        - A take without `wait` that started in the outage raises the outage's error, such as UNREACHABLE.
-        - With `fail_open`, any take is admitted unchecked, and `charged` is 0.
+        - A take without `wait` that started in the outage raises the outage's error, such as `UNREACHABLE`.
+        - A take with `fail_open` is admitted unchecked, even during a pause or block. Its `charged` is 0.
 
         Without allowances, each lost response can cost the tokens again. After three in a row, the take only probes,
         without a charge, until a member responds.
+
+        Args:
+            cost: See `Quota.try_take`.
+            key: See `Quota.try_take`.
+            plan: See `Quota.try_take`.
+            wait: The longest wait for tokens. The default is no limit.
         """
         return run(self._quota.take(cost, key=key, plan=plan, wait=wait, fail_open=fail_open))
 
     def reserve(
         self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0, ttl: Duration | None = None
     ) -> Reservation:
-        """Takes an estimated cost from a key, like `take`. Correct it afterward with `Reservation.settle`.
+        """Takes an estimated cost from a key, like `Quota.take`. Correct it afterward with `Reservation.settle`.
 
         Until then, the cluster reports the tokens as `reserved`, so that an invoice can leave them out.
 
-        The cluster refunds the key's allowances if no settle arrives within `ttl`, as when this process is killed. A
-        later settle still charges the actual cost. `ttl` is 1 s to 7 days, or `math.inf` for no expiry. The default is
-        1 hour. A number that looks like milliseconds, a multiple of 5,000, is refused.
+        Args:
+            key: See `Quota.try_take`.
+            plan: See `Quota.try_take`.
+            wait: The longest wait for tokens.
+            ttl: The cluster refunds the key's allowances if no settle arrives within this time, as when this process is
+                killed. A later settle still charges the actual cost. It is 1 s to 7 days, or `math.inf` for no expiry.
+                The default is 1 hour. A number that looks like milliseconds, a multiple of 5,000, is refused.
         """
         return Reservation(run(self._quota.reserve(cost, key=key, plan=plan, wait=wait, ttl=ttl)))
 
     def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
-        """Reads what is left of a key's limits, and its current usage, without taking anything."""
+        """Reads what is left of a key's limits, and its current usage, without taking anything.
+
+        Args:
+            plan: See `Quota.try_take`.
+        """
         return run(self._quota.get_key(key, plan=plan))
 
     def grant(self, key: Key, tokens: int, *, per: Period | None = None, idempotency_key: str | None = None) -> None:
@@ -477,9 +506,10 @@ class Quota:
     def subscribe(self, key: Key, *, plan: str | None, idempotency_key: str | None = None) -> Subscription:
         """Ends a key's current month now, and starts one under `plan`, anchored on today.
 
-        None is the quota's own limits. The month that ended stays in the usage report under its own plan. A call that
-        repeats an `idempotency_key` within 28 days changes nothing. Nor does a call without one, if a subscription to
-        the same plan started the key's current month.
+        `plan=None` selects the quota's own limits. The month that ended stays in the usage report under its own plan.
+
+        A call that repeats an `idempotency_key` within 28 days changes nothing. Nor does a call without one, if a
+        subscription to the same plan started the key's current month.
         """
         return run(self._quota.subscribe(key, plan=plan, idempotency_key=idempotency_key))
 
@@ -492,9 +522,10 @@ class Quota:
     def set_plan(self, key: Key, plan: str | None, *, at_renewal: bool = False) -> PlanChange | None:
         """Assigns one of the quota's plans to a key, which overrides the plan that a take names. None removes it.
 
-        With `at_renewal`, it waits for the key's renewal (protocol/spec/quotas.md#changing-a-plan-at-renewal), and
-        the result has it as `pending_plan`. To undo it, pass the key's current plan with `at_renewal`. A change that
-        applies now also removes it.
+        Args:
+            at_renewal: The change waits for [the key's renewal](protocol/spec/quotas.md#changing-a-plan-at-renewal),
+                and the call returns a `PlanChange` instead of None. To undo it, pass the key's current plan with
+                `at_renewal`. A change that applies now also removes it.
         """
         return run(self._quota.set_plan(key, plan, at_renewal=at_renewal))
 
@@ -556,7 +587,12 @@ class Quota:
 
 
 class Reservation:
-    """`tokens` taken in advance. They stay charged, and are reported as `reserved`, until it is settled or expires."""
+    """Tokens that `Quota.reserve` took in advance. They stay charged until it is settled or expires.
+
+    Attributes:
+        tokens: The number of tokens that were charged.
+        limits: See `Admission.limits`.
+    """
 
     def __init__(self, reservation: AsyncReservation) -> None:
         self._reservation = reservation
@@ -565,11 +601,14 @@ class Reservation:
     def settle(self, actual: float | Decimal | Fraction, *, timeout: Duration | None = None) -> None:
         """Refunds or charges the difference from the actual cost. It applies once, in the reservation's window.
 
-        A fraction is rounded up. After the `ttl`, it charges the whole actual cost to that window, even beyond the
-        limit.
+        A fraction is rounded up. After the reservation's `ttl`, it charges the whole actual cost to that window, even
+        beyond the limit.
 
-        With allowances, a settle that is canceled or meets an outage is also retried in the background for 5 minutes.
-        `close()` and the process's exit wait up to 25 s for it. `timeout` replaces the client's for this call. With
-        allowances, it also works after `close()`.
+        With allowances, a settle that is interrupted or meets an outage is also retried in the background for 5
+        minutes. `Client.close` and the process's exit wait up to 25 s for it. A reservation that allowances count can
+        be settled even after the client is closed.
+
+        Args:
+            timeout: Replaces the client's timeout for this call.
         """
         run(self._reservation.settle(actual, timeout=timeout))

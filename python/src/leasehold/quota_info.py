@@ -15,12 +15,13 @@ class QuotaInfo:
     """A quota as of the read."""
 
     name: str
+    """The quota's name."""
     version: int
-    """Changes with the settings. `update_quota` takes it as `if_version`."""
+    """It changes with the settings. `Client.update_quota` takes it as `if_version`."""
     settings: QuotaSettings
-    """The keyword arguments with which `set_quota` stores the same settings. Rates and allowances are lists.
+    """Its settings, which `client.set_quota(name, **info.settings)` stores unchanged.
 
-    It has `total` only if the quota has one.
+    Rates and allowances are lists. It has `total` only if the quota has one.
     """
     paused_for: float
     """The seconds until its pause ends, or 0."""

@@ -37,16 +37,26 @@ class ScalarSettings(TypedDict, total=False):
     """The settings of a quota that are sent as they are given."""
 
     per_key: bool
+    """Whether each key, such as a customer or an address, has its own bucket. The default is False."""
     time_zone: str
     """The IANA time zone in which the windows of allowances start. Default for a new quota: "UTC"."""
     shadow: bool
+    """If true, the quota counts usage, but never denies a take."""
     when_unavailable: Literal["allow", "deny"]
+    """What happens to a take that the cluster cannot decide. The default is "deny"."""
     parent: str | None
-    """`set_quota` must state the parent if the quota has one. None removes it."""
+    """A quota to which every take is also charged.
+
+    `Client.set_quota` must state the parent if the quota has one. None removes it.
+    """
     weight: int
+    """Its share of the parent's tokens relative to its siblings, when tokens are scarce. The default is 1."""
     guaranteed_percent: int
+    """The percentage of the parent's tokens that this quota gets first. The default is 0."""
     borrow: bool
+    """Whether it may use more of the parent than `guaranteed_percent`. The default is True."""
     initial: int | None
+    """The tokens in the bucket when the quota is created. By default, the bucket is full."""
     total: str | None
     """Per-key quotas only: one rate that all keys share fairly, such as "1000/s", or "1000/s:500" with a burst of 500.
 
@@ -56,11 +66,12 @@ class ScalarSettings(TypedDict, total=False):
 
 
 class QuotaSettings(Plan, ScalarSettings, total=False):
-    """The keyword arguments of `set_quota`. The manual's page on quotas explains them."""
+    """The keyword arguments of `Client.set_quota`. The quota's own `rates` and `allowances` are those of a `Plan`."""
 
     plans: Mapping[str, Plan]
+    """Per-key quotas only: named limits, which a key can have instead of the quota's own."""
     keys: Mapping[Key, str]
-    """Keys that take from another quota instead."""
+    """Per-key quotas only: keys that take from another quota instead, each with that quota's name."""
 
 
 DURATIONS = "forget", "settle", "lookback"

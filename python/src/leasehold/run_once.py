@@ -50,13 +50,12 @@ _REMEDIES = {
 
 @dataclass(frozen=True)
 class RunResult[T]:
-    """Whether this call of `run_once()` ran the work, and what that returned. It is true if it ran.
-
-    If it did not, another caller is running the job or has succeeded.
-    """
+    """The result of `Client.run_once`. It is true if this call ran the work."""
 
     ran: bool
+    """Whether this call ran the work. If it did not, another caller is running the job or has succeeded."""
     value: T | None
+    """What the work returned, or None if the call was skipped."""
 
     def __bool__(self) -> bool:
         return self.ran

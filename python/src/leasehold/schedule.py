@@ -41,21 +41,37 @@ _ARGUMENTS = {"timeZone": "time_zone"} | {field: argument for field, (argument, 
 
 
 class ScheduleOptions(TypedDict, total=False):
-    """The keyword arguments of `schedule`. None is the same as omitting one."""
+    """The keyword arguments of `Client.schedule`, which needs `cron` or `every`. None is the same as omitting one."""
 
     cron: str | None
+    """The due times: five fields, six with the seconds first, or a name such as "@daily"."""
     time_zone: str | tzinfo | None
+    """The time zone of `cron`, as an IANA name or a `ZoneInfo`. The default is UTC."""
     every: Duration | None
+    """Instead of `cron`, the time between due times, counted from the Unix epoch: at least 1 s."""
     missed: MissedMode | None
+    """What happens to due times that pass during an outage, a pause or a run. The default is "latest"."""
     grace: Duration | None
+    """A due time that has not started after this long makes the job overdue. The default is 5 minutes."""
     jitter: Duration | None
+    """Delays each start by a fixed time below this, from a hash of the name. The default is 0."""
     attempts: int | None
+    """The most runs for one due time, among all workers: 1 to 100. The default is 1."""
     retry_delay: Duration | None
+    """With `attempts`, the first backoff. The default is 1 s. It doubles with each attempt, up to 30x."""
     ttl: Duration | None
+    """See `LeaseOptions.ttl`. It must outlast any step that holds the GIL or blocks gevent."""
     renew_for: Duration | None
+    """See `BlockOptions.renew_for`. It limits each run. The default is a day."""
     renew_on_use: bool | None
+    """See `BlockOptions.renew_on_use`."""
     holder: str | None
+    """See `LeaseOptions.holder`."""
     on_error: Callable[[Exception], object] | None
+    """`on_error(error)` gets the errors of runs, lost leases, and each lasting outage once.
+
+    By default, they are logged as warnings. The worker goes on, even if this function raises.
+    """
 
 
 @dataclass(frozen=True)
@@ -67,10 +83,11 @@ class ScheduledRun[L: (Lease, AsyncLease) = Lease]:
     previous_at: datetime
     """The due time up to which earlier runs have covered the time. Key the run's writes by it."""
     attempt: int
-    """From 1."""
+    """The number of this attempt, from 1."""
     is_manual: bool
     """Whether `scheduled_at` is the time of an operator's trigger."""
     lease: L
+    """The lease that the run holds."""
 
 
 class Schedule:
@@ -87,9 +104,10 @@ class Schedule:
         run(self._loop.stop())
 
     def wait(self) -> None:
-        """Blocks until `stop()` or the client's `close()` has ended the worker and its run.
+        """Blocks until `Schedule.stop` or `Client.close` has ended the worker and its run.
 
-        Raises what else has ended it: a refusal that came after an outage, work of the wrong kind, or its `sys.exit()`.
+        If something else has ended the worker, it raises that: the cluster's refusal after an outage, the error for
+        work of the wrong kind, or the `SystemExit` of a run.
         """
         run(self._loop.wait())
 

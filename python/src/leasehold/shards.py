@@ -25,19 +25,24 @@ _RANKS = {"up": 0, "down": 1, "cordoned": 2}
 
 @dataclass(frozen=True)
 class ShardWorker:
-    """A worker of a shard. `meta` is what it published when it joined, such as its address."""
+    """A worker of a shard."""
 
     id: str
+    """The ID with which it joined."""
     zone: str
+    """Its failure domain."""
     state: Literal["up", "down", "cordoned"]
+    """It is "down" if it has not checked in within its TTL, and "cordoned" if an operator has stopped its requests."""
     meta: str | None
+    """What it published when it joined, such as its address."""
 
 
 @dataclass(frozen=True)
 class Shard:
-    """A tenant's workers: first those that are up, then down, then cordoned."""
+    """A tenant's subset of a pool."""
 
     workers: tuple[ShardWorker, ...]
+    """The tenant's workers: first those that are up, then down, then cordoned."""
     version: int
     """The version of the map."""
     short: bool

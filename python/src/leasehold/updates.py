@@ -31,10 +31,11 @@ class PlanUpdate(Plan, total=False):
     remove_rates: str | Sequence[str]
     """The periods of the rates to remove, such as "m" or "10s"."""
     remove_allowances: Period | Sequence[Period]
+    """The periods of the allowances to remove, such as "day"."""
 
 
 class QuotaUpdate(PlanUpdate, ScalarSettings, total=False):
-    """The keyword arguments of `update_quota`."""
+    """The keyword arguments of `Client.update_quota`."""
 
     plans: Mapping[str, PlanUpdate | None]
     """Changes or adds these plans. None removes one."""
@@ -43,19 +44,30 @@ class QuotaUpdate(PlanUpdate, ScalarSettings, total=False):
 
 
 class PoolUpdate(TypedDict, total=False):
-    """The keyword arguments of `update_pool`. The manual's page on pools explains them."""
+    """The keyword arguments of `Client.update_pool`."""
 
     shard_size: int
+    """The number of workers in each tenant's shard."""
     pool_class: Literal["stateless", "isolated"]
+    """Stateless shards are computed. Isolated shards are stored, and their overlap is limited."""
     overlap_max: int | None
+    """Isolated pools only: the most workers that two tenants share."""
     workers_max: int
+    """The most workers in the pool."""
     worker_bytes_max: int
+    """The longest ID of a worker, in bytes."""
     replacements_max: int
+    """The most workers of one tenant that are replaced in an hour."""
     forget: Duration
+    """How long a worker may be down before it is replaced."""
     settle: Duration
+    """The interval at which new workers enter the pool, as one batch."""
     lookback: Duration
+    """How far back a lookup can include a tenant's former workers."""
     meta_bytes_max: int
+    """The longest `meta` of a worker, in bytes."""
     sized_tenants_max: int
+    """Stateless pools only: the most tenants with a stored shard size."""
 
 
 async def update_quota(transport: Transport, name: str, if_version: int | None, update: QuotaUpdate) -> int:

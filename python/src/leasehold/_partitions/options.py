@@ -10,7 +10,7 @@ from ..errors import InvalidArgumentError
 from .shares import GROUP_SIZE_MAX, WORKERS_SUFFIX, check_count
 
 PartitionDecision = Literal["again", "idle", "stop"]
-"""What follows a round: another at once, another after at most 1 s, or the shutdown of the whole worker."""
+"""What follows a round: another at once ("again"), another after at most 1 s ("idle"), or the worker's shutdown."""
 type ErrorCallback = Callable[[Exception, int | None], object]
 
 _NAME_MAX = 255 - len(WORKERS_SUFFIX)

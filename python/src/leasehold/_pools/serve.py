@@ -26,7 +26,7 @@ from .membership import Membership
 from .serve_options import ServeOptions, Settings
 
 type ServeDecision = Literal["again", "idle", "stop"]
-"""What follows a round: another at once, another after a pause of at most 1 s, or the shutdown."""
+"""What follows a round: another at once ("again"), another after at most 1 s ("idle"), or the worker's shutdown."""
 type _Part = Literal["membership", "rounds", "health", "drain"]
 
 _TICK = 0.02  # `stop` is polled: `Event.wait` takes a lock, on which a signal handler's `set` would deadlock.
@@ -35,7 +35,11 @@ _HEALTH_EVERY = 1.0
 
 
 class ServingWorker:
-    """The worker, as its work sees it. It lasts across joins."""
+    """The worker, as the work of `Pool.serve` sees it. It lasts across joins.
+
+    Attributes:
+        id: The worker's ID.
+    """
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership

@@ -12,21 +12,44 @@ _DAY = 86400
 
 
 class ServeOptions(TypedDict, total=False):
-    """The keyword arguments of `serve`. None is the same as omitting one."""
+    """The keyword arguments of `Pool.serve`. None is the same as omitting one."""
 
     meta: str | None
+    """What routers get, such as the worker's address. The pool's `meta_bytes_max` must allow for it."""
     zone: str | None
+    """The worker's failure domain. A shard takes workers from each zone in turn. The default is "default"."""
     weight: int | None
+    """Its relative share of the tenants within its zone: 1 to 1,000. The default is 1."""
     ttl: Duration | None
+    """How long it stays up without a check-in. The default is 10 s."""
     takeover: bool | None
+    """If true, the first join takes the ID at once from another process, such as a predecessor that has crashed."""
     wait: Duration | None
+    """Without `takeover`, how long it waits for the ID before it raises `LeaseHeldError`.
+
+    The default is twice `ttl`, plus 1 s.
+    """
     keep_place: bool | None
+    """If true, it keeps its tenants at a shutdown, for a restart under the same ID."""
     grace: Duration | None
+    """How long it works on after it has left, while routers learn of that. The default is 3 s."""
     drain: Callable[[], object] | None
+    """At a shutdown, `drain()` finishes the requests in flight, for example by closing a server."""
     drain_timeout: Duration | None
+    """The limit for `drain` and the last round. The default is 20 s."""
     health: Callable[[], object] | None
+    """`health()` is called before the first join, and then every second.
+
+    While it raises, returns False or times out, no round starts. The worker then does not check in, so it goes down
+    after `ttl`.
+    """
     health_timeout: Duration | None
+    """The limit for each call of `health`. The default is 5 s."""
     on_error: Callable[[Exception], object] | None
+    """`on_error(error)` gets the errors after which the worker goes on. By default, they are logged as warnings.
+
+    If it raises, that counts as a failure of the work.
+    """
 
 
 class Settings:

@@ -32,17 +32,21 @@ class Admission:
     """The result of a take, true if it was admitted. Durations are in seconds."""
 
     admitted: bool
+    """Whether the take was admitted."""
     charged: int
     """The tokens charged. 0 if denied, or admitted by `whenUnavailable`, or by `shadow` without allowances."""
     remaining: int
+    """The tokens that are left, in the limit that has the fewest."""
     limit: int
+    """The most tokens that can be available, in the smallest limit."""
     reset: float
-    """The time until `remaining` equals `limit` again. Both are the smallest of all limits."""
+    """The time until `remaining` equals `limit` again."""
     retry_after: float
+    """How long a denied caller should wait."""
     reason: str | None
     """Either "paused" or "blocked", if that caused the denial."""
     quota: str | None = None
-    """The quota that denied a `take_all`."""
+    """The quota that denied a `Client.take_all`."""
     headers: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """RateLimit, RateLimit-Policy and Retry-After, by lowercase name, for the response to your own caller."""
     limits: tuple[Limit, ...] = ()

@@ -26,7 +26,14 @@ _BODY_TYPES = "http.response.body", "http.response.pathsend", "http.response.zer
 
 
 class ASGIRateLimit:
-    """Charges each request to `quota`, under its `key` or its client's address. See `RateLimitOptions`."""
+    """ASGI middleware that works like `WSGIRateLimit`, with a quota of an `AsyncClient`. It does not limit WebSockets.
+
+    In FastAPI, call `app.add_middleware(ASGIRateLimit, quota=..., key=...)` before you add CORS, so that browsers can
+    read a 429.
+
+    Attributes:
+        app: The application that it wraps.
+    """
 
     def __init__(self, app: Application, quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> None:
         if not isinstance(quota, AsyncQuota):

@@ -15,12 +15,18 @@ type Body = str | bytes | dict[str, Any] | list[Any]
 
 
 class RateLimitOptions(TypedDict, total=False):
-    """The keyword arguments of every rate limit. With an `AsyncClient`, the callbacks may be async functions."""
+    """The keyword arguments of every rate limit. With an `AsyncClient`, the callbacks may be async functions.
+
+    A rejection bypasses your error handlers, so use `body` to change it.
+
+    Limits can be stacked, also under the middleware. A copy of the environ or scope with another method or path counts
+    as another request.
+    """
 
     key: Callable[[Request], RequestKey | Awaitable[RequestKey]] | None
-    """Selects the bucket. Pass None for a quota that is not per-key. The caller's IPv6 address becomes its network.
+    """Returns the `RequestKey` that selects the bucket. Pass None for a quota that is not per-key.
 
-    The default is `request.address`, and needs `trusted_proxies`.
+    The default is `Request.address`, and needs `trusted_proxies`. The caller's IPv6 address becomes its network.
     """
     cost: float | Callable[[Request], float | Awaitable[float]]
     """The tokens to charge. Fractions are rounded up, and 0 is free. Default: 1."""
@@ -40,16 +46,20 @@ class RateLimitOptions(TypedDict, total=False):
     wait: Duration
     """How long a request may wait for tokens. Default: 0."""
     timeout: Duration
-    """How long it waits for the cluster's decision, in addition to `wait` and to connecting. Default: 0.25.
+    """The longest wait for the cluster's decision, in addition to `wait`. The default is 250 ms.
 
-    While the cluster decides other takes of this client, a request waits up to 10 s longer.
+    The first handshake to complete does not count, but it must also finish within this time, so keep it above two round
+    trips. While the cluster decides other takes of this client, a request waits up to 10 s longer.
     """
     count: Collection[int] | Callable[[Response, Request], bool | Awaitable[bool]] | None
-    """The statuses that count against the limit, or a function that returns whether a response does. Default: all.
+    """The statuses that count against the limit, or `count(response, request)`. By default, all count.
+
+    The function must return a bool. Any other value counts the request. A request whose response is cut short always
+    counts.
 
     Every request is charged before it is handled, and refunded afterward, so concurrent requests cannot exceed the
-    limit. While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get Retry-After: 1.
-    A request whose response is cut short always counts.
+    limit. While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get
+    `Retry-After: 1`.
     """
     refund_500: bool
     """Also refunds the rates for a 500 that does not count. By default, only its allowances are refunded.
@@ -61,13 +71,13 @@ class RateLimitOptions(TypedDict, total=False):
     when_missing: Literal["error", "deny", "allow"]
     """If the quota does not exist: raise (default), respond with 503, or pass."""
     when_forbidden: Literal["error", "deny", "allow"] | None
-    """The same choices, on FORBIDDEN, UNAUTHENTICATED, or a proxy's 401 or 403. Default: "deny"."""
+    """The choices of `when_missing`, for `FORBIDDEN`, `UNAUTHENTICATED`, or a proxy's 401 or 403. Default: "deny"."""
     body: Body | Callable[[dict[str, Any], Request], Body | Awaitable[Body]] | None
     """Replaces the problem document of a 429, with text (str or UTF-8 bytes) or JSON."""
     trusted_proxies: str | Sequence[str]
-    """The addresses and networks, or "unix" for a Unix socket, whose X-Forwarded-For is believed.
+    """The addresses and networks, or "unix" for a Unix socket, whose `X-Forwarded-For` sets `Request.address`.
 
-    Without `key`, it is required. Pass `[]` if callers connect directly.
+    Without `key`, it is required. Pass `[]` if callers connect directly. uvicorn itself trusts `127.0.0.1`.
     """
     ipv6_prefix: int
     """The length of the IPv6 prefix that identifies a client. Default: 64."""

@@ -17,7 +17,7 @@ from .._quotas.takes import Key, check_integer, is_valid_key, key_text
 from ..errors import InvalidArgumentError
 
 type RequestKey = Key | tuple[Key | None, ...] | list[Key | None] | None
-"""A key or its parts. None or a blank value means no key."""
+"""What the option `key` returns: a `Key`, or a tuple or list of its parts. None or a blank value means no key."""
 
 NO_KEY = "(no key)"
 MARKER_PREFIX = "(in flight) "  # Of the keys with which `count` marks requests in flight.
@@ -57,7 +57,9 @@ class Request:
     """An HTTP request, without its body."""
 
     method: str
+    """The HTTP method."""
     path: str
+    """The path, without the query."""
     headers: Mapping[str, str] = field(repr=False)
     """Case-insensitive, with lowercase names. The values of a repeated header are separated by commas."""
     address: str | None
@@ -65,7 +67,10 @@ class Request:
     raw: MutableMapping[str, Any] = field(repr=False)
     """The ASGI scope or the WSGI environ, with whatever outer middleware has added."""
     native: Any = field(default=None, repr=False)
-    """Under the limit of a route, the framework's own request. Otherwise None."""
+    """Under the limit of a route, the framework's own request, with its user, path parameters and body.
+
+    Otherwise it is None.
+    """
 
 
 @dataclass(frozen=True)
@@ -73,6 +78,7 @@ class Response:
     """An HTTP response, without its body, as the `count` callback sees it."""
 
     status: int
+    """The HTTP status."""
     headers: Mapping[str, str] = field(repr=False)
     """Case-insensitive, with lowercase names. The values of a repeated header are separated by commas."""
 
@@ -86,9 +92,12 @@ def join_headers(headers: Iterable[tuple[str, str]]) -> RequestHeaders:
 
 
 def address_key(address: str | None, ipv6_prefix: int = 64) -> str | None:
-    """Returns an IPv4 address itself, the network of an IPv6 address, or None for anything else.
+    """Returns the key of an address: an IPv4 address itself, the network of an IPv6 address, or None for anything else.
 
     One client controls a whole IPv6 network, and could otherwise use a new bucket for every request.
+
+    Args:
+        ipv6_prefix: See `RateLimitOptions.ipv6_prefix`.
     """
     key = key_of_address(address, check_integer(ipv6_prefix, "ipv6_prefix", 1, 128))
     if key is None and address and address.strip():
@@ -150,9 +159,12 @@ class TrustedProxies:
 
 
 def rate_limit_key(key: RequestKey) -> str:
-    """Returns the quota key that the middleware uses for a result of its `key` option, as `Quota.block` needs it.
+    """Returns the quota key that the middleware uses for a result of its `key` option.
 
-    It treats an IPv6 address as the caller's, and returns its /64 network. For another prefix, use `address_key`.
+    Calls such as `Quota.subscribe` and `Quota.block` need it. The two keys differ for a list, a very long value and the
+    caller's IPv6 address.
+
+    It treats every IPv6 address as the caller's, and returns its /64 network. For another prefix, use `address_key`.
     """
     return _to_key(key, lambda address: key_of_address(address, 64)) or NO_KEY
 

@@ -17,7 +17,13 @@ type Application = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
 
 
 class WSGIRateLimit:
-    """Charges each request to `quota`, under its `key` or its client's address. See `RateLimitOptions`."""
+    """WSGI middleware that charges each request to `quota`, under its `key` or its client's address.
+
+    Responses get `RateLimit` headers, and a denied request gets 429.
+
+    Attributes:
+        app: The application that it wraps.
+    """
 
     def __init__(self, app: Application, quota: Quota, **options: Unpack[RateLimitOptions]) -> None:
         if not isinstance(quota, Quota):

@@ -26,9 +26,12 @@ _ON_500 = "leasehold.on_500"  # In META: the refunds that are due if a view's ex
 def rate_limit[View: Callable[..., Any]](
     quota: Quota | AsyncQuota, **options: Unpack[RateLimitOptions]
 ) -> Callable[[View], View]:
-    """Returns a decorator for views, or for `method_decorator`. Async views need the quota of an `AsyncClient`.
+    """Returns a decorator for views. In a class, use `method_decorator(limit)`.
 
-    See `RateLimitOptions`. `request.native` is the request that the view gets.
+    Async views need the quota of an `AsyncClient`. In Django REST framework, put the decorator below `@api_view` or on
+    the handler method, where the user is authenticated.
+
+    `Request.native` is the request that the view gets. Nested calls are charged as for `flask.rate_limit`.
     """
     if not isinstance(quota, Quota | AsyncQuota):
         raise InvalidArgumentError(f"rate_limit needs client.quota(name); got {type(quota).__name__}")

@@ -39,7 +39,7 @@ _REJECTION_STATUSES = 400, 429, 503
 
 
 def enable_rate_limits(app: fastapi.FastAPI) -> None:
-    """Call it once for each application whose routes depend on a `rate_limit`."""
+    """Call it once for each application whose routes depend on `fastapi.rate_limit`. Without it, those routes raise."""
     if _RejectedError not in app.exception_handlers:
         app.add_middleware(_Middleware)
         app.add_exception_handler(_RejectedError, _respond)
@@ -59,9 +59,10 @@ def enable_rate_limits(app: fastapi.FastAPI) -> None:
 
 
 def rate_limit(quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> Callable[..., Awaitable[None]]:
-    """Returns a dependency, for `Depends`. See `RateLimitOptions`; `request.native` is FastAPI's request.
+    """Returns a dependency. Use it as `Depends(limit)` on an HTTP route or a router.
 
-    `key`, `cost`, `plan` and `skip` may each be a `Depends(...)`, whose result is then used.
+    `key`, `cost`, `plan` and `skip` may each be a `Depends(...)`, whose result is then used. `Request.native` is
+    FastAPI's request.
     """
     if not isinstance(quota, AsyncQuota):
         raise InvalidArgumentError(f"a FastAPI route needs AsyncClient(...).quota(name); got {type(quota).__name__}")

@@ -27,7 +27,14 @@ _DECLARED = "_leasehold_limits_declared"  # On the function inside: the number o
 
 
 def rate_limit(quota: Quota, **options: Unpack[RateLimitOptions]) -> Callable[[View], View]:
-    """Returns a decorator, to put below `@app.route`. See `RateLimitOptions`; `request.native` is Flask's request."""
+    """Returns a decorator. Put it below `@app.route`, or in a class's `decorators`.
+
+    For a blueprint, use `blueprint.before_request(limit(lambda: None))`. `Request.native` is Flask's request.
+
+    Each call of a decorated view is charged. It is not charged again if it is nested in another such call, or if a
+    middleware or hook has made the same charge. A call in another thread is nested only if it has the outer call's
+    context, so start it with `asyncio.to_thread` or `contextvars.copy_context().run`.
+    """
     if not isinstance(quota, Quota):
         raise InvalidArgumentError(f"a Flask view needs Client(...).quota(name); got {type(quota).__name__}")
     limiter = Limiter(quota._quota, options, blocking=True)

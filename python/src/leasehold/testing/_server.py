@@ -22,14 +22,20 @@ _open: dict[int, TestServer] = {}
 class TestServer:
     """A real server on a free loopback port. Every client of this process uses it, whatever its endpoints.
 
-    Args:
-        command: The `leasehold` command, as a list or in shell syntax. Default: LEASEHOLD_TEST_SERVER, or `leasehold`.
-        cwd: The directory in which it runs.
+    Attributes:
+        url: The server's URL.
     """
 
     __test__ = False  # For pytest, which collects classes by their name.
 
     def __init__(self, command: Command | None = None, *, cwd: FilePath | None = None) -> None:
+        """It starts at once.
+
+        Args:
+            command: The `leasehold` command, as a list or in shell syntax. The default is the variable
+                LEASEHOLD_TEST_SERVER, or else `leasehold`.
+            cwd: The directory in which it runs.
+        """
         self._pid = os.getpid()
         if self._pid in _open:
             raise ServerError("this process already has a test server; close it first, or share it with clean_server()")
@@ -65,6 +71,7 @@ class TestServer:
         _clients.forget_outage()
 
     def restart(self) -> None:
+        """Stops the server, and starts it again with its data."""
         self.stop()
         self.start()
 
@@ -108,7 +115,10 @@ class TestServer:
 
 
 def clean_server(command: Command | None = None, *, cwd: FilePath | None = None) -> TestServer:
-    """Resets and returns this process's test server. If there is none, it starts one, which lasts until the exit."""
+    """Resets and returns this process's test server. If there is none, it starts one, which lasts until the exit.
+
+    `command` and `cwd` are those of `TestServer`.
+    """
     if (server := _open.get(os.getpid())) is None:
         return TestServer(command, cwd=cwd)
     server.reset()

@@ -23,7 +23,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture
 def leasehold_server(request: pytest.FixtureRequest) -> TestServer:
-    """An empty Leasehold server, to which every client of this process is connected."""
+    """A pytest fixture: an empty `TestServer`, to which every client of this process is connected."""
     return _server_for(request.node)
 
 
