@@ -231,8 +231,9 @@ class FastAPITest(RouteCase):
         with self.assertNoLogs("leasehold"):
             self.assertEqual((self.browse(outer).get("/").status_code, self.used("alice")), (200, 2))
 
-    def test_the_example_of_the_readme(self):
-        [source] = re.findall(r"^```python fastapi\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
+    def test_the_example_of_the_tour(self):
+        page = (ROOT / "examples/python-client.md").read_text()
+        [source] = re.findall(r"^```python program\n(from fastapi.*?)^```", page, re.S | re.M)
         source = source.replace('AsyncClient("http://127.0.0.1:7420").quota("api")', "quota, timeout=30")
         exec(source, scope := {"quota": self.async_quota})
         browser = self.browse(scope["app"])

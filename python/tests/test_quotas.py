@@ -1,4 +1,4 @@
-"""Quotas and the README's examples, against a real member."""
+"""Quotas, and the examples of the README and the tour, against a real member."""
 
 import contextlib
 import io
@@ -112,18 +112,24 @@ class QuotaTest(Case):
         self.assertEqual([self.quota.reserve(10, key="a").tokens for _ in range(2)], [10, 0])
 
 
-class ReadmeTest(Case):
-    def test_examples(self):
-        member = shared_member()
-        member.fill_pool("ingest", 3)
-        blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
+class ExamplesTest(Case):
+    def output_of(self, page):
+        """Runs the page's examples as one program. The one for FastAPI is left to test_middleware_routes.py."""
+        blocks = re.findall(r"^```python.*?\n(.*?)^```", (ROOT / page).read_text(), re.S | re.M)
+        source = "".join(block for block in blocks if not block.startswith("from fastapi"))
         scope = {}
         self.addCleanup(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
         with contextlib.redirect_stdout(io.StringIO()) as output:
-            exec("".join(blocks).replace("http://127.0.0.1:7420", member.url), scope)
+            exec(source.replace("http://127.0.0.1:7420", shared_member().url), scope)
         scope["client"].close()
+        return output.getvalue()
+
+    def test_the_readme(self):
+        self.assertRegex(self.output_of("python/README.md"), r"^writing .*\nadmitted True\nleading .*\n$")
+
+    def test_the_tour(self):
+        shared_member().fill_pool("ingest", 3)
         self.assertRegex(
-            output.getvalue(),
-            r"^writing .*\nadmitted True\nmigrating\nleading .*\nTrue sent\nleading .*\n"
-            r"\['w\d', 'w\d'\]\nsent to w\d\nserving as w4\n$",
+            self.output_of("examples/python-client.md"),
+            r"^migrating\nleading .*\nTrue sent\n\['w\d', 'w\d'\]\nsent to w\d\nserving as w4\n$",
         )

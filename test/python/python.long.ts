@@ -15,6 +15,7 @@ import { runUnitTests } from './python-unit-tests.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')
+const REFERENCE_GENERATOR = join(ROOT, 'test', 'docs', 'python_reference.py')
 /** The soak runs every unit test, at full effort. */
 const EXPECTED_SKIPS = scaled<string[]>([], ['only at full effort'])
 
@@ -53,6 +54,7 @@ await t.test('ruff', { skip }, async (t) => {
     '--config',
     'pyproject.toml',
     '.',
+    REFERENCE_GENERATOR,
     join(ROOT, 'test', 'python'),
     join(ROOT, 'test', 'system', 'conformance'),
   ]
@@ -62,7 +64,7 @@ await t.test('ruff', { skip }, async (t) => {
 
 skip = missing('mypy', 'mypy', '--version')
 await t.test('mypy', { skip }, async (t) => {
-  await run(t, ['mypy', '--strict'])
+  await run(t, ['mypy', '--strict', 'src', REFERENCE_GENERATOR])
 })
 
 skip = noPython || noSetuptools
