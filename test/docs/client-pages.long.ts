@@ -35,13 +35,12 @@ t.test('the Python reference', { skip }, async (t) => {
     ['leasehold/client.py', '    def acquire(', method],
     ['leasehold/client.py', 'def get(self, name: str', 'def get(self, name: str, bare: int = 0'],
     ['leasehold/lease.py', '    priority: int\n', '    bare: int\n    priority: int\n'],
-    ['leasehold/lease.py', '    def release(', '    def bare(self) -> None: ...\n\n    def release('],
+    ['leasehold/lease.py', 'class _LeaseBase:\n', 'class _LeaseBase:\n    def bare(self) -> None: ...\n'],
     ['leasehold/names.py', '"""Turns', '"""See `Lease.gone`. Turns'],
     ['leasehold/pool.py', 'attempt_timeout: Duration', 'bare: int, attempt_timeout: Duration'],
   ]
   t.same(problemsAfter(t, PYTHON_PAGE, edits), [
     'AsyncClient.unplaced is missing',
-    'AsyncLease.bare is missing',
     'AsyncPool.route.bare has no description',
     'Client.get.bare has no description',
     'Client.unplaced needs one place in SECTIONS of python_reference.py',
