@@ -29,15 +29,20 @@ export class Operator {
 
   /** The schedules that have a run or a retry to finish, or one to start. */
   async busy(): Promise<string[]> {
-    const { jobs } = await this.client.listJobs()
-    return jobs
-      .filter(({ holderCount, window, schedule }) => {
-        const { triggered, paused, missed, owedSince } = schedule!
-        return (
-          holderCount > 0 || window?.state === 'retrying' || triggered || paused || (missed !== 'skip' && owedSince)
-        )
-      })
-      .map(({ name }) => name)
+    const busy: string[] = []
+    for (const { name, holderCount, window, schedule } of (await this.client.listJobs()).jobs) {
+      const { triggered, paused, missed, owedSince } = schedule!
+      const isRetrying = window?.state === 'retrying' && !(missed === 'skip' && (await this.#isGivenUp(name)))
+      if (holderCount > 0 || isRetrying || triggered || paused || (missed !== 'skip' && owedSince)) busy.push(name)
+    }
+    return busy
+  }
+
+  /** With `missed: 'skip'`, no retry starts after the grace. The job must then show that it needs attention. */
+  async #isGivenUp(name: string): Promise<boolean> {
+    const { schedule, runs, failing, overdue } = (await this.client.getJob(name))!
+    const dueMs = Date.parse(runs![0]!.span!.scheduledAt)
+    return this.#site.dateMs > dueMs + schedule!.graceMs && (failing || overdue)
   }
 
   /** Gives each audit the successes since the last call. */
