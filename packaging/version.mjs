@@ -1,11 +1,18 @@
 /** The copies of the version. Its source is the root package.json. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { manifestOf, ROOT } from './workspaces.mjs'
 
 /** In the name of a release file or an image, and in the README's status. */
 const IN_EXAMPLES = /(?<=\bleasehold(?:-client|-server|-chart|-go)?[-:]|\bthis is version )\d+\.\d+\.\d+/g
 const IN_MANIFESTS = /(?<="name": "(?:leasehold|@leasehold\/\w+)",\s+"version": ")[^"]+/g
+
+/** The pages whose examples name the current version. */
+export const versionedPages = () =>
+  globSync(['README.md', '{python,go}/README.md', '{docs,examples,deploy}/**/*.md'], {
+    cwd: ROOT,
+    exclude: ['**/node_modules/**', 'docs/appendix/older-releases.md'],
+  })
 
 /**
  * Rejects prereleases, which npm and Python spell differently.
@@ -22,15 +29,13 @@ export function checkVersion(version) {
  * @returns {{ path: string, text: string }[]}
  */
 export function outdatedCopies(version) {
-  const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`)
-  const pages = docs.filter((path) => path.endsWith('.md') && path !== 'docs/run/upgrades.md')
   /** @type {string[]} */
   const workspaces = manifestOf('.').workspaces
   const copies = [
     { paths: ['package-lock.json', ...workspaces.map((name) => `${name}/package.json`)], pattern: IN_MANIFESTS },
     { paths: ['python/src/leasehold/__init__.py'], pattern: /(?<=^__version__ = ")[^"]+/gm },
     { paths: ['deploy/helm/leasehold/Chart.yaml'], pattern: /(?<=^(?:version|appVersion): ).+/gm },
-    { paths: ['README.md', 'python/README.md', 'go/README.md', ...pages], pattern: IN_EXAMPLES },
+    { paths: versionedPages(), pattern: IN_EXAMPLES },
   ]
   return copies.flatMap(({ paths, pattern }) =>
     paths.flatMap((path) => {

@@ -1,5 +1,5 @@
 /** Every copy of the version equals that of the root package.json. */
-import { checkVersion, outdatedCopies } from '#packaging/version.mjs'
+import { checkVersion, outdatedCopies, versionedPages } from '#packaging/version.mjs'
 import { manifestOf } from '#packaging/workspaces.mjs'
 import t from '#tap'
 
@@ -21,6 +21,16 @@ t.test('a new version reaches every copy, and no dependency', async (t) => {
   t.match(copies.get('docs/run/kubernetes.md'), /image: leasehold:99\.0\.0/)
   t.match(copies.get('README.md'), /this is version 99\.0\.0/)
   for (const page of ['go/README.md', 'docs/reference/install.md']) t.notOk(copies.get(page)!.includes(version), page)
+})
+
+t.test('the recipes are updated too, but not the page of older releases', async (t) => {
+  const pages = versionedPages()
+  for (const folder of ['docs/', 'examples/', 'deploy/'])
+    t.ok(
+      pages.some((path) => path.startsWith(folder)),
+      folder,
+    )
+  t.notOk(pages.includes('docs/appendix/older-releases.md'))
 })
 
 t.test('prereleases are rejected', async (t) => {
