@@ -12,7 +12,7 @@ const CLIENT_FLAGS: readonly Flag[] = Object.values(clientFlags)
 const SECTIONS = ['lease', 'jobs', 'quota', 'pool', 'history', 'cluster', 'access', 'run']
 /** The tables of `serve` in configuration.md, and the flags that each lists. The table `member` has all others. */
 const SERVE_TABLES: Readonly<Record<string, RegExp>> = {
-  etcd: /^(?:etcd|dry-run)/,
+  etcd: /^etcd/,
   postgres: /^postgres/,
   security: /^(?:insecure|plain-http|(?:peer-)?tls-|access-|jwt-|allowed-hosts)/,
   gateway: /^(?:gateway-|trusted-proxies)/,
