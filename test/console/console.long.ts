@@ -32,6 +32,7 @@ const EXPENSIVE = [
   'leaseKept',
   'leaseSlots',
   'leasesAtScale',
+  'manyAffectedTenants',
   'onEtcd',
   'outages',
   'pendingPlanAndBilling',

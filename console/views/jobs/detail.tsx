@@ -14,7 +14,7 @@ import { Badge, Notice } from '../../ui/notice.js'
 import { Needs } from '../../ui/roles.js'
 import { Text } from '../../ui/text.js'
 import { Time } from '../../ui/time.js'
-import { describeKind, type Failure, hasAttempts, isAbandoned, type Job } from './model.js'
+import { describeKind, explainError, type Failure, hasAttempts, isAbandoned, type Job } from './model.js'
 import { Partitions } from './partitions.js'
 import { ErrorName, RelativeTime, StatusBadges } from './parts.js'
 import { Runs } from './runs.js'
@@ -194,6 +194,15 @@ function LastError({ job, failure }: { job: Job; failure: Failure }): JSX.Elemen
             <dt>Message</dt>
             <dd class="job-message">
               <Text>{message}</Text>
+            </dd>
+          </>
+        )}
+        {message === null && explainError(error) === undefined && (
+          <>
+            <dt>Message</dt>
+            <dd class="muted">
+              Not recorded. Messages can hold secrets, so a client library records them only with its option{' '}
+              <code>recordErrorMessages</code>.
             </dd>
           </>
         )}

@@ -103,6 +103,8 @@ function Revoke({ name, holder: grant }: { name: string; holder: Holder }): JSX.
       {shownStateOf(grant) === 'kept'
         ? 'Its run has ended, and the next caller can then run the job again.'
         : 'The holder may keep working until it notices, possibly after its successor has started.'}
+      {shownStateOf(grant) === 'held' &&
+        ' If it was acquired with a lock-delay, no waiter gets the lease until that delay has passed.'}
     </Action>
   )
 }

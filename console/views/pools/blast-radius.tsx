@@ -1,5 +1,6 @@
 /** Shows how many tenants would lose none, some or all of their workers if the selected ones failed. */
 import type { JSX } from 'preact'
+import { useState } from 'preact/hooks'
 import { path, query } from '../../api/request.js'
 import { setParams } from '../../app/route.js'
 import { formatCount, formatNumber } from '../../ui/format.js'
@@ -23,6 +24,8 @@ import type { SelectionProps } from './worker-tiles.js'
 
 /** The most that the route allows. Stored shards are cheap to count, unlike computed ones. */
 const ISOLATED_SAMPLE = 10_000
+/** The number of affected tenants in a full response. */
+const AFFECTED_PAGE_SIZE = 100
 
 const hasSpares = (pool: Pool): boolean => pool.tenants === null && pool.replacementsMax > 0
 
@@ -38,7 +41,12 @@ export function BlastRadiusCard({ pool, workers, selection, select, selected, te
   const lost = new Set(selected.filter(hasTenants).map(({ id }) => id))
   const params = { ...blastParams(selection, workers, tenant), sample: pool.tenants === null ? null : ISOLATED_SAMPLE }
   const resource = lost.size > 0 && fitsUrl(selection) ? path`pools/${pool.name}/blast-radius` + query(params) : null
-  const poll = useRevision<BlastRadius>(resource, `${shardsRevision(pool)} ${[...lost].join()}`)
+  const [page, setPage] = useState({ resource, offset: 0 })
+  // Another selection starts at its first page.
+  const offset = page.resource === resource ? page.offset : 0
+  const paging = { offset, go: (offset: number) => setPage({ resource, offset }) }
+  const revision = `${shardsRevision(pool)} ${[...lost].join()}`
+  const poll = useRevision<BlastRadius>(resource, revision, offset === 0 ? '' : `&offset=${offset}`)
   const uncounted = workers.filter((one) => hasTenants(one) && shownState(one) !== 'up' && !lost.has(one.id)).length
   const toggle = (group: 'down' | 'shard', label: string, isAvailable: boolean): JSX.Element => (
     <button
@@ -74,12 +82,23 @@ export function BlastRadiusCard({ pool, workers, selection, select, selected, te
       {resource !== null && (
         <Loaded poll={poll}>
           {(blast) => (
-            <Result pool={pool} blast={blast} excludesTenant={params.tenant !== null} uncounted={uncounted} />
+            <Result
+              pool={pool}
+              blast={blast}
+              excludesTenant={params.tenant !== null}
+              uncounted={uncounted}
+              paging={paging}
+            />
           )}
         </Loaded>
       )}
     </Card>
   )
+}
+
+interface Paging {
+  readonly offset: number
+  readonly go: (offset: number) => void
 }
 
 interface ResultProps {
@@ -88,9 +107,10 @@ interface ResultProps {
   readonly excludesTenant: boolean
   /** Workers that are down or cordoned, but not selected. */
   readonly uncounted: number
+  readonly paging: Paging
 }
 
-function Result({ pool, blast, excludesTenant, uncounted }: ResultProps): JSX.Element {
+function Result({ pool, blast, excludesTenant, uncounted, paging }: ResultProps): JSX.Element {
   const { headline, basis } = describeImpact(pool, blast, excludesTenant)
   const { sample, none, one, some, all } = blast.tenants
   const parts = [
@@ -125,16 +145,22 @@ function Result({ pool, blast, excludesTenant, uncounted }: ResultProps): JSX.El
         {basis} {hasSpares(pool) && all > 0 && 'Those that lose all may still move to their own spares. '}
         {uncounted > 0 && `Assumes that ${formatCount(uncounted, 'other worker')}, now down or cordoned, can serve.`}
       </p>
-      {affected.length > 0 && <Affected affected={affected} total={sample - none} />}
+      {(affected.length > 0 || paging.offset > 0) && <Affected affected={affected} total={sample - none} {...paging} />}
     </>
   )
 }
 
-function Affected({ affected, total }: { affected: NonNullable<BlastRadius['affected']>; total: number }): JSX.Element {
+interface AffectedProps extends Paging {
+  readonly affected: NonNullable<BlastRadius['affected']>
+  readonly total: number
+}
+
+function Affected({ affected, total, offset, go }: AffectedProps): JSX.Element {
+  const end = Math.min(total, offset + AFFECTED_PAGE_SIZE)
   return (
     <>
-      <h3>Affected tenants{total > affected.length && `: the worst ${affected.length} of ${formatNumber(total)}`}</h3>
-      <ul class="pool-rows affected" aria-label="Affected tenants">
+      <h3>Affected tenants{total > AFFECTED_PAGE_SIZE && ', the worst first'}</h3>
+      <ul key={offset} class="pool-rows affected" aria-label="Affected tenants">
         {affected.map(({ tenant, lost, left }) => (
           <li key={tenant}>
             <button type="button" class="grow" onClick={() => setParams({ tenant, shard: null })}>
@@ -146,6 +172,21 @@ function Affected({ affected, total }: { affected: NonNullable<BlastRadius['affe
           </li>
         ))}
       </ul>
+      {(total > AFFECTED_PAGE_SIZE || offset > 0) && (
+        <div class="pager affected-pager">
+          {offset < total && (
+            <span class="muted">
+              {formatNumber(offset + 1)} to {formatNumber(end)} of {formatNumber(total)}
+            </span>
+          )}
+          <button type="button" disabled={offset === 0} onClick={() => go(offset - AFFECTED_PAGE_SIZE)}>
+            Previous
+          </button>
+          <button type="button" disabled={end === total} onClick={() => go(end)}>
+            Next
+          </button>
+        </div>
+      )}
     </>
   )
 }

@@ -36,11 +36,14 @@ export function usePool(name: string): Poll<PoolState> {
   return usePoll(resource, { load, ...(isLarge && { intervalMs: LARGE_INTERVAL_MS }) })
 }
 
-/** Reads `resource` again when `revision` changes. Until the response arrives, the previous one is returned. */
-export function useRevision<T>(resource: string | null, revision: string): Poll<T> {
-  const poll = usePoll<T>(resource === null ? null : `${resource} ${revision}`, {
+/**
+ * Reads `resource` again when `revision` or `page` changes. Until the response arrives, the previous one is returned.
+ * `page` is appended to the URL.
+ */
+export function useRevision<T>(resource: string | null, revision: string, page = ''): Poll<T> {
+  const poll = usePoll<T>(resource === null ? null : `${resource}${page} ${revision}`, {
     intervalMs: UNCHANGED_INTERVAL_MS,
-    load: (signal) => get<T>(resource!, signal),
+    load: (signal) => get<T>(resource! + page, signal),
   })
   const last = useRef({ resource, poll })
   if (last.current.resource !== resource || poll.data !== undefined || poll.error !== undefined)

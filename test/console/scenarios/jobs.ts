@@ -99,6 +99,7 @@ export async function jobList(t: Test, fixture: ConsoleFixture): Promise<void> {
   await page.goto(`${fixture.url}/console/${detail(long)}`)
   await card(page, 'Last error').waitFor()
   t.equal(await page.locator('dd.job-message').textContent(), ESCAPED + 'W'.repeat(250 - HOSTILE.length))
+  t.equal(await page.getByText('recordErrorMessages').count(), 0, 'a recorded message needs no hint')
   t.equal(await page.getByRole('button', { name: 'Delete records' }).count(), 0, 'a read-only role cannot delete')
   await page.getByText('To delete the records, you need lease:operate.').waitFor()
   await fixture.audit(t, page)
@@ -167,6 +168,11 @@ export async function jobAttempts(t: Test, fixture: ConsoleFixture): Promise<voi
   t.match(await stat(page, 'Attempts').innerText(), /1 of 3\s+Waiting for a retry/)
   t.strictSame(await texts(page, '.page-head .badge'), ['Job', 'Retrying'])
   t.match(await card(page, 'Last error').innerText(), /being retried/)
+  t.match(
+    await card(page, 'Last error').innerText(),
+    /Not recorded.*recordErrorMessages/,
+    'it says how to get a message',
+  )
   t.match(await stat(page, 'Due').innerText(), /in 1 d.*Expected every 1 d 1 h/s)
   t.equal(await page.getByRole('link', { name: 'Open the lease' }).getAttribute('href'), detail(name, 'leases'))
   await page.getByRole('link', { name: 'Search the history' }).click()

@@ -146,6 +146,17 @@ export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<voi
   await page.locator('.span.span-revoked').waitFor()
 }
 
+export async function revokeWithLockDelay(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const name = 'delay/report'
+  await acquire(fixture, name, 'a', { lockDelayMs: HOUR_MS })
+  const page = await fixture.open(detail(name))
+  await page.getByRole('button', { name: `Revoke ${name}` }).click()
+  t.match(await page.getByRole('dialog').innerText(), /with a lock-delay, no waiter gets the lease until/)
+  await page.keyboard.press('Escape')
+  await confirmAction(page, 'Revoke', name)
+  await page.getByText('Lock-delay left').waitFor()
+}
+
 export async function leaseSlots(t: Test, fixture: ConsoleFixture): Promise<void> {
   const name = 'slots/outbox'
   for (const holder of ['a', 'a', 'b', 'a']) await acquire(fixture, name, holder, { slots: 9 })

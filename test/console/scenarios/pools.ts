@@ -155,6 +155,30 @@ export async function isolatedPool(t: Test, fixture: ConsoleFixture): Promise<vo
   await fixture.api('DELETE', 'pools/pools.state')
 }
 
+export async function manyAffectedTenants(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const url = 'pools/pools.crowded'
+  await createPool(fixture, 'pools.crowded', 18, { class: 'isolated', shardSize: 2, overlapMax: 1 })
+  const tenants = Array.from({ length: 110 }, (_, index) => `t${index}`)
+  for (const tenant of tenants) await fixture.api('PUT', `${url}/shards/${tenant}`)
+  const workers = Array.from({ length: 18 }, (_, index) => `w${index}`)
+  const page = await fixture.open(`#/pools?name=pools.crowded&workers=${workers}`)
+  const blast = card(page, 'Blast radius')
+  const rows = blast.getByRole('list', { name: 'Affected tenants' }).getByRole('button')
+  await blast.getByText('1 to 100 of 110').waitFor()
+  const first = await rows.allTextContents()
+  await blast.getByRole('button', { name: 'Next' }).click()
+  await blast.getByText('101 to 110 of 110').waitFor()
+  await rows.nth(10).waitFor({ state: 'detached' })
+  t.same([...first, ...(await rows.allTextContents())].sort(), tenants.toSorted(), 'the pages list each tenant once')
+  t.ok(await blast.getByRole('button', { name: 'Next' }).isDisabled())
+  await fixture.audit(t, page)
+
+  await tile(page, 'w0').click()
+  await blast.getByText('1 to 100 of 110').waitFor()
+  t.pass('another selection starts at its first page')
+  await fixture.api('DELETE', url)
+}
+
 export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<void> {
   const takeDown = await createPool(fixture, 'pools.large', 2_000, {})
   await Promise.all(Array.from({ length: 40 }, (_, index) => takeDown(index * 49)))

@@ -43,7 +43,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       },
     },
     async (request, reply) => {
-      const { sample = SAMPLE.default } = request.query
+      const { sample = SAMPLE.default, offset = 0 } = request.query
       const { map } = await readPool(context, request, request.params.name)
       const lost = resolveLostWorkers(context, request, map)
       const stats = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
@@ -57,7 +57,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
         const left = members.filter((member) => !lost.has(member)).length
         if (left < members.length) affected.push({ tenant, lost: members.length - left, left })
       }).finally(free)
-      return sendOk(request, reply, blastRadiusBody(map, lost, stats, affected))
+      return sendOk(request, reply, blastRadiusBody(map, lost, stats, affected, offset))
     },
   )
 }
@@ -146,6 +146,7 @@ function blastRadiusBody(
   lost: ReadonlySet<number>,
   stats: ShardStats,
   affected: readonly Affected[],
+  offset: number,
 ): Body<'BlastRadiusResponse'> {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
@@ -153,7 +154,7 @@ function blastRadiusBody(
     version,
     lost: [...lost].map((worker) => workers[worker]!.id).sort(),
     tenants: { sample: stats.tenants, ...stats.impact },
-    affected: isolated ? affected.toSorted((a, b) => a.left - b.left).slice(0, AFFECTED_MAX) : null,
+    affected: isolated ? affected.toSorted((a, b) => a.left - b.left).slice(offset, offset + AFFECTED_MAX) : null,
     loss: isolated ? toRows(stats.lost, null) : lossRows(stats, workers, shardSize, (worker) => lost.has(worker)),
     overlap: isolated ? toRows(stats.shared, null) : overlapRows(stats, workers, shardSize),
   }

@@ -260,6 +260,7 @@ export const BlastRadiusQuery = Exact({
   ),
   down: Flag('Include every worker that is down'),
   sample: Type.Optional(IntegerField(1, SAMPLE.max, SAMPLE.default, 'Number of tenants to sample')),
+  offset: Type.Optional(IntegerField(0, SAMPLE.max, 0, 'Number of affected tenants to skip, for a further page')),
 })
 const Share = (description: string) => Type.Number({ minimum: 0, maximum: 1, description })
 export const BlastRadiusResponse = Type.Object({
@@ -274,7 +275,7 @@ export const BlastRadiusResponse = Type.Object({
   }),
   affected: Nullable(
     Type.Array(Type.Object({ tenant: Tenant, lost: SmallCount('Workers lost'), left: SmallCount('Workers left') }), {
-      description: `Up to ${AFFECTED_MAX} sampled tenants that lose a worker, fewest left first; null in a stateless pool`,
+      description: `Up to ${AFFECTED_MAX} sampled tenants that lose a worker, fewest left first, from offset on; null in a stateless pool`,
     }),
   ),
   loss: Type.Array(

@@ -119,6 +119,7 @@ t.test("requests that exceed the pool's limits or name unknown workers are rejec
     ['tenant=', /tenant must not be empty/],
     ['zone=default&sample=0', /sample/],
     ['zone=default&sample=10001', /sample/],
+    ['zone=default&offset=-1', /offset/],
   ] as const)
     t.match(await api('GET', `${URL}/blast-radius?${query}`), { status: 400, body: { detail: pattern } }, query)
 })

@@ -234,6 +234,8 @@ t.test('shards of an isolated pool are assigned until it is full, listed and fre
     affected,
     expected.toSorted((a, b) => a.left - b.left),
   )
+  const rest = await api('GET', `/v1/pools/state/blast-radius?workers=${lost}&offset=2`)
+  t.same(rest.body.affected, (affected as unknown[]).slice(2), 'offset skips the first tenants')
   await api('DELETE', `/v1/pools/state/workers/${(first.body.workers as string[])[0]}`)
   t.match(
     (await api('GET', `${url}/t0`)).body,
