@@ -109,6 +109,9 @@ export const NAME = text(
   checkName,
 )
 
+/** A name whose description starts with what it names. */
+export const named = (meaning: string): Field<string> => text(`${meaning}. ${NAME.schema.description}`, checkName)
+
 export const TOKEN: Field<FencingToken> = scalar(
   { type: 'integer', minimum: 1, maximum: LIMITS.tokenMax, description: 'Fencing token' },
   (value, name) => fencingToken(checkToken(value, name)),

@@ -10,7 +10,7 @@ import { LIMITS } from '../limits.js'
 import type { MissedMode } from '../schedule-spec.js'
 import { checkVisible } from '../validate/checks.js'
 import { LIMIT, NEXT, PREFIX } from './common.js'
-import { choice, flag, integer, NAME, natural, nullable, TOKEN, text } from './fields.js'
+import { choice, flag, integer, NAME, named, natural, nullable, TOKEN, text } from './fields.js'
 import { query } from './operation.js'
 import { BACKOFF_CAUSE, type BackoffCause } from './outcomes.js'
 
@@ -37,11 +37,12 @@ const LAST_ERROR = objectOrNull(
   reply({
     error: text("The error's class and code, or expired, hang, timeout, revoked or released"),
     message: nullable(text("The error's message, if the client records messages")),
-    holder: NAME,
+    holder: named('Who ran it'),
     slot: nullable(small('The slot or partition; null if a worker of a group failed as a whole')),
     at: time('When the failure was recorded'),
   }),
-  'The latest failure that makes it failing, or else the latest of all. Treat its texts as untrusted',
+  'The latest failure that makes it failing, or else the latest of all. Clients choose its `error` and ' +
+    '`message`, so escape them for display',
 )
 
 const date = (what: string) => text(`${what}, in ISO 8601`)
@@ -58,7 +59,7 @@ const SCHEDULE = reply({
   paused: flag('No run starts without a trigger'),
   pausedUntil: nullable(date('When the pause ends, if it has an end')),
   triggered: flag('A trigger waits for a worker'),
-  ahead: flag('A wrong date has moved it into the future. The verb skip moves it back'),
+  ahead: flag('A wrong date has moved the schedule into the future. A skip moves it back'),
   nextRun: nullable(date('When the next run that is not owed yet is due to start, unless the schedule is stopped')),
   owedSince: nullable(date('The earliest due time that has passed without a run, if there is one')),
   coveredUntil: date('Where the span of the next new run starts'),
@@ -73,11 +74,11 @@ const SPAN = reply({
 })
 
 export const JOB_SUMMARY = reply({
-  name: NAME,
+  name: named('The name of its lease'),
   kind: openEnum<'job' | 'leader' | 'group'>('job, leader, or group (of partitions)'),
   status: openEnum<JobStatus>('The most urgent condition: failing, overdue, unowned or ok'),
   failing: flag('A job has failed and is not being retried, or a leader, partition or worker keeps failing'),
-  overdue: flag("No success is as recent as expectEveryMs, or a schedule's due time has not started within graceMs"),
+  overdue: flag("It has not succeeded within expectEveryMs, or a schedule's due time has not started within graceMs"),
   unowned: flag('Nobody holds the leader, or a partition of the group'),
   holders: value<readonly string[]>({
     type: 'array',
@@ -90,7 +91,7 @@ export const JOB_SUMMARY = reply({
   failingCount: small('The slots that are failing'),
   hangingCalls: HANGING_CALLS,
   workersFailing: flag('Workers of the group keep crashing, or nothing succeeds on one'),
-  lastHolder: NAME,
+  lastHolder: named('Who ran it last'),
   lastStart: time('When the latest run, term or tenure started. With schedule.awaitsFirstRun, when it was recorded'),
   lastSuccess: LAST_SUCCESS,
   failures: FAILURES,
@@ -110,8 +111,8 @@ export const JOB_SUMMARY = reply({
 
 const SLOT = reply({
   slot: small('The slot or partition'),
-  holder: nullable(NAME),
-  failing: value<boolean>({ type: 'boolean' }),
+  holder: nullable(named('Who holds the slot')),
+  failing: value<boolean>({ type: 'boolean', description: 'Whether the slot is failing' }),
   failures: FAILURES,
   lastSuccess: LAST_SUCCESS,
   lastError: LAST_ERROR,
@@ -122,7 +123,7 @@ const SLOT = reply({
 
 const RUN = reply({
   token: value<number>(TOKEN.schema),
-  holder: NAME,
+  holder: named('Who ran it'),
   slot: small('The slot of the lease'),
   start: time('When it started'),
   end: nullable(time('When its lease was released or expired')),

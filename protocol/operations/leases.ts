@@ -8,7 +8,20 @@ import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkString } from '../validate/checks.js'
 import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
-import { flag, integer, NAME, natural, nullable, scalar, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
+import {
+  flag,
+  integer,
+  NAME,
+  named,
+  natural,
+  nullable,
+  scalar,
+  TOKEN,
+  tagged,
+  text,
+  trailing,
+  withDefault,
+} from './fields.js'
 import { command, query } from './operation.js'
 import {
   type AttemptOptions,
@@ -33,6 +46,7 @@ const META = nullable(
     checkString(value, name, LIMITS.metaBytesMax),
   ),
 )
+const HOLDER = named('Who holds the lease')
 const TTL_MS = natural('The requested time to live')
 const SLOT = natural('The slot that the grant occupies, from 0; no other current holder has it')
 const SLOTS = integer(1, Number.MAX_SAFE_INTEGER, 'The slots of the acquire; 1 means that the grant is exclusive')
@@ -42,9 +56,11 @@ const SLOT_UNLESS_EXCLUSIVE = { slot: omittedIf(SLOT, 0), slots: omittedIf(SLOTS
 export const GRANTED = reply({
   token: TOKEN,
   ttlMs: TTL_MS,
-  remainingMs: natural('Time left on the lease; count it from the moment you sent the request'),
+  remainingMs: natural(
+    'Time left on the lease. Count it from before you sent the request, and subtract a margin for clock ' + 'drift',
+  ),
   replayed: REPLAYED,
-  holder: NAME,
+  holder: HOLDER,
   /** Members always send it, but the OpenAPI document has it as optional. */
   clusterMs: optional(
     natural<ClusterMs>(
@@ -77,7 +93,7 @@ const ENDS_IN_MS = natural('Time until the lease expires, the offer lapses or th
 
 /** Code LEASE_HELD. It describes the holder that expires first, or during a lock-delay the last holder. */
 export const HELD = reply({
-  holder: NAME,
+  holder: HOLDER,
   remainingMs: ENDS_IN_MS,
   meta: META,
   replayed: REPLAYED,
@@ -86,10 +102,13 @@ export const HELD = reply({
 
 export const HANDED_OVER = reply({ replayed: REPLAYED })
 
-const STATE = oneOf(['held', 'offered', 'delayed'], 'offered: a waiter may claim it; delayed: in its lock-delay')
+const STATE = oneOf(
+  ['held', 'offered', 'delayed'],
+  '`offered`: a waiter may claim it. `delayed`: it is in its lock-delay',
+)
 
 export const HOLDER_VIEW = reply({
-  holder: NAME,
+  holder: HOLDER,
   token: TOKEN,
   slot: SLOT,
   slots: SLOTS,
@@ -101,8 +120,8 @@ export const HOLDER_VIEW = reply({
 
 /** A lease, described by its oldest holder. */
 export const LEASE_VIEW = reply({
-  name: NAME,
-  holder: NAME,
+  name: named('The lease'),
+  holder: HOLDER,
   token: TOKEN,
   ttlMs: TTL_MS,
   remainingMs: ENDS_IN_MS,
@@ -214,13 +233,16 @@ export const LEASE_OPS = {
       servedBy: 'handler',
       fields: {
         name: NAME,
-        holder: NAME,
+        holder: named('Who asks for the lease, such as a host or a process'),
         ttlMs: withDefault(
           integer(LIMITS.ttlMsMin, LIMITS.ttlMsMax, 'The lease expires unless renewed in this time'),
           LIMITS.ttlMsDefault,
         ),
-        waitMs: withDefault(integer(0, LIMITS.waitMsMax, 'How long to wait if the lease is held'), 0),
-        priority: withDefault(integer(LIMITS.priorityMin, LIMITS.priorityMax, 'Higher priorities are served first'), 0),
+        waitMs: withDefault(integer(0, LIMITS.waitMsMax, 'How long to wait in the queue if the lease is held'), 0),
+        priority: withDefault(
+          integer(LIMITS.priorityMin, LIMITS.priorityMax, 'Waiters with a higher priority are served first'),
+          0,
+        ),
         lockDelayMs: withDefault(
           integer(0, LIMITS.lockDelayMsMax, 'How long the lease stays unavailable after it expires or is revoked'),
           0,
@@ -276,7 +298,12 @@ export const LEASE_OPS = {
       fields: {
         ...BY_HOLDER.fields,
         keepMs: tagged(
-          integer(1, LIMITS.ttlMsMax, 'Only for a release: keep the lease held for this long, but not past its expiry'),
+          integer(
+            1,
+            LIMITS.ttlMsMax,
+            'Only for a release: keep the lease held for this long under a new fencing token, but not past its ' +
+              'expiry. This time also passes during an outage',
+          ),
           { tag: 1, format: KEEP_LEASE_FORMAT },
         ),
         ...reportFields(2),
@@ -292,7 +319,7 @@ export const LEASE_OPS = {
   transfer: command({
     ...BY_HOLDER,
     number: 4,
-    fields: { name: NAME, token: TOKEN, to: NAME },
+    fields: { name: NAME, token: TOKEN, to: named('The holder name of the waiter that gets the lease') },
     reply: HANDED_OVER,
     workClass: 'release',
   }),

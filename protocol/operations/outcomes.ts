@@ -12,11 +12,14 @@ export const RECORD_KINDS = ['job', 'leader', 'partition', 'workers'] as const
 /** What runs under a lease. The `workers` of a partition group share one record, of their crashes and failures. */
 export type RecordKind = (typeof RECORD_KINDS)[number]
 
-const KIND = choice(RECORD_KINDS, 'Record the outcomes of this grant. To record an offer, send it with the claim too')
+const KIND = choice(
+  RECORD_KINDS,
+  'Record the outcomes of this grant, as this kind of work. After an offer, send it with the claim too',
+)
 const EXPECT_EVERY = integer(
   LIMITS.expectEveryMsMin,
   LIMITS.expectEveryMsMax,
-  'With record "job": it is overdue when no success is this recent',
+  'For a job: it is overdue if it has not succeeded for this long',
 )
 const boundedText = (what: string, bytesMax: number) =>
   text(`${what}, at most ${bytesMax} bytes`, (value, name) => checkString(value, name, bytesMax))
@@ -34,39 +37,54 @@ export const startFields = (tag: number) => ({
 
 /** The fields of an acquire that may repeat a job, with tags from `tag`. */
 export const attemptFields = (tag: number) => ({
-  attempts: tagged(integer(1, LIMITS.attemptsMax, 'With record "job": the most runs in one window'), {
-    tag,
-    format: OUTCOME_FORMAT,
-  }),
+  attempts: tagged(
+    integer(
+      1,
+      LIMITS.attemptsMax,
+      'For a job: open a window of attempts, in which it runs up to this many times. It cannot be combined ' +
+        'with a wait, lockDelayMs or `slots`',
+    ),
+    {
+      tag,
+      format: OUTCOME_FORMAT,
+    },
+  ),
   atLeastMs: tagged(
     integer(
       0,
       LIMITS.ttlMsMax,
-      'With attempts or ageMs: how long other callers are skipped after the first run starts',
+      'With `attempts` or ageMs: how long other callers skip the job after its first run starts',
     ),
     { tag: tag + 1, format: OUTCOME_FORMAT },
   ),
-  window: tagged(integer(1, LIMITS.tokenMax, 'With attempts: run only in this window, and never open another'), {
-    tag: tag + 2,
-    format: OUTCOME_FORMAT,
-  }),
-  retryDelayMs: tagged(
+  window: tagged(
     integer(
       1,
-      LIMITS.retryDelayMsMax,
-      'With attempts: the first backoff, which doubles up to 30x. The default is 1000',
+      LIMITS.tokenMax,
+      'With `attempts`: run only in this window, and never open another. Take it from the `job.window` of ' +
+        'LEASE_HELD',
     ),
+    {
+      tag: tag + 2,
+      format: OUTCOME_FORMAT,
+    },
+  ),
+  retryDelayMs: tagged(
+    integer(1, LIMITS.retryDelayMsMax, 'With `attempts`: the first backoff, which doubles up to 30x. Default: 1000'),
     { tag: tag + 3, format: RUNS_FORMAT },
   ),
 })
 
 /** The field that declares a job to be a daemon. Like the fields that start a record, a claim repeats it. */
 export const daemonField = (tag: number) => ({
-  daemon: tagged(flag('With record "job": it need not end, so it recovers from a failure by running for 5 minutes'), {
-    tag,
-    format: RUNS_FORMAT,
-    absent: false,
-  }),
+  daemon: tagged(
+    flag('For a job that need not end: after a failure, it counts as recovered once it has run for 5 minutes'),
+    {
+      tag,
+      format: RUNS_FORMAT,
+      absent: false,
+    },
+  ),
 })
 
 /** The fields of a job's caller that an outage has delayed, or that cannot start the work. With tags from `tag`. */
@@ -75,13 +93,18 @@ export const callFields = (tag: number) => ({
     integer(
       0,
       LIMITS.ttlMsMax,
-      'With record "job": the time since the call began. It gets LEASE_HELD if a run has started since atLeastMs before then',
+      'For a job: how long an outage has delayed this call. The acquire gets LEASE_HELD if a run started ' +
+        'within the last ageMs + atLeastMs. A run that was canceled, released early or revoked does not count. ' +
+        'Both fields may change between retries. After LEASE_HELD, cancel the request, because an earlier ' +
+        'attempt may have been granted. It cannot be combined with a wait or `window`',
     ),
     { tag, format: DELAYED_CALL_FORMAT },
   ),
   startError: tagged(
     boundedText(
-      'With record "job": why the work cannot start. The reply is LEASE_HELD, and a free lease stays free with a failed run',
+      'For a job that this host cannot start. The response is always LEASE_HELD. If the lease is free, it ' +
+        'stays free, and a failed run is recorded. It cannot be combined with a wait, `window` or `attempts`. ' +
+        'The value is the error',
       LIMITS.errorBytesMax,
     ),
     { tag: tag + 1, format: DELAYED_CALL_FORMAT },
@@ -94,7 +117,8 @@ export const afterWindowField = (tag: number) => ({
     integer(
       0,
       LIMITS.tokenMax,
-      'With attempts: join no window whose atLeastMs has passed. Send 0, or the window of a reply that had overran',
+      'With `attempts`: never join the window of an earlier period. Send 0 at first. After a response with ' +
+        '`job.overran`, send its `job.window`',
     ),
     { tag, format: DATED_JOB_FORMAT },
   ),
@@ -107,8 +131,18 @@ export const dateField = (tag: number) => ({
 
 /** The fields that report outcomes, with tags from `tag`. The counts are totals, so a repeated report changes nothing. */
 export const reportFields = (tag: number) => ({
-  runs: outcomeField(integer(1, Number.MAX_SAFE_INTEGER, 'How many runs or rounds have ended under this grant'), tag),
-  failures: outcomeField(natural('With runs: how many of the latest ones failed in a row'), tag + 1),
+  runs: outcomeField(
+    integer(
+      1,
+      Number.MAX_SAFE_INTEGER,
+      'How many runs or rounds have ended under this grant. It is a total, so a repeated report changes ' + 'nothing',
+    ),
+    tag,
+  ),
+  failures: outcomeField(
+    natural('With `runs`: how many of the latest ones failed in a row. 0 reports a success. Default: 0'),
+    tag + 1,
+  ),
   error: outcomeField(ERROR, tag + 2),
   message: outcomeField(MESSAGE, tag + 3),
 })
@@ -132,7 +166,8 @@ const FAILURES = natural('How many of the latest runs or rounds failed in a row,
 const WINDOW = natural('Identifies the window of a job with attempts; otherwise 0')
 export const BACKOFF_CAUSE = oneOf(
   ['errors', 'hangs', 'crashes'],
-  'Present if backoffMs is above 0: errors of rounds, hangs (it ends early if the calls return), or crashes of workers',
+  'Present if backoffMs is above 0. `errors`: rounds have failed. `hangs`: calls still run, and the ' +
+    'backoff ends early if they return. `crashes`: workers have crashed',
 )
 
 /** The state of a grant's record. A reply has it only if the request asked for a record, and the cluster keeps one. */
@@ -157,7 +192,8 @@ export const JOB_HELD = reply({
   message: nullable(MESSAGE),
   overran: optional(
     flag(
-      'Present if the window is still open although its atLeastMs has passed. With afterWindow: wait, and do not join it',
+      'Present if the window is still open although its atLeastMs has passed. A caller that sends ' +
+        'afterWindow must wait for it to end, instead of joining it',
     ),
   ),
 })

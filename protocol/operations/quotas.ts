@@ -76,8 +76,10 @@ const DURATION_MS = integer(0, LIMITS.suspensionMsMax, 'How long to reject takes
 export const ADJUSTMENT_ID = text('A repeat with the same ID is not applied again', (id, name) =>
   checkVisible(id, name, LIMITS.changeNameBytesMax),
 )
-export const KEY_TAG = text("Make the change only if this is still the key's tag", (tag, name) =>
-  checkVisible(tag, name, KEY_TAG_BYTES_MAX),
+export const KEY_TAG = text(
+  'Make the change only if this is still the `tag` from a read of the key. Otherwise it fails with 412 ' +
+    'VERSION_CHANGED. A retry with the same Idempotency-Key is replayed',
+  (tag, name) => checkVisible(tag, name, KEY_TAG_BYTES_MAX),
 )
 /** The condition of a change of one key, as the field with this number. */
 export const ifKeyTag = (tag: number) => tagged(KEY_TAG, { tag, format: KEY_TAG_FORMAT })
@@ -126,7 +128,8 @@ export const TAKEN = reply({
   ...BUCKET,
   how: oneOf<TakenHow>(
     ['exact', 'key', 'shadow', 'unavailable'],
-    "Admitted from the quota's tokens (exact) or the key's (key), by a shadow quota, or by whenUnavailable: allow",
+    "Why it was admitted. `exact`: from the quota's tokens. `key`: from the key's tokens. `shadow`: the " +
+      'quota never denies. `unavailable`: the cluster could not decide, and whenUnavailable is `allow`',
   ),
   /** The time until one more token is available. */
   nextMs: optional(value<number>()),

@@ -9,7 +9,7 @@ import { invalidArgument } from '../protocol-error.js'
 import { checkScheduleSettings, MISSED_MODES } from '../schedule-spec.js'
 import { checkString } from '../validate/checks.js'
 import { EMPTY, REPLAYED } from './common.js'
-import { choice, type Field, flag, integer, NAME, natural, nullable, tagged, text } from './fields.js'
+import { choice, type Field, flag, integer, NAME, named, natural, nullable, tagged, text } from './fields.js'
 import { command, query } from './operation.js'
 
 const added = <F extends Field>(field: F, tag: number) => tagged(field, { tag, format: SCHEDULE_FORMAT })
@@ -22,23 +22,20 @@ const SPAN_MS_MAX = LIMITS.expectEveryMsMax
 
 export const SCHEDULE_SETTINGS = {
   cron: shortText('The due times, as a cron expression of five fields, or six with seconds first, or such as @daily'),
-  timeZone: shortText('With cron: its IANA time zone. The default is UTC'),
+  timeZone: shortText('With `cron`: its IANA time zone. Default: UTC'),
   everyMs: integer(1_000, SPAN_MS_MAX, 'Instead of cron: the time between due times, counted from the Unix epoch'),
   missed: choice(
     MISSED_MODES,
-    'For missed due times. latest (default): one run. all: one each. skip: one, within graceMs',
+    'What happens to due times that pass without a run. `latest` makes one run for all of them. `all` ' +
+      'makes one run for each. `skip` makes one run, but only within graceMs. Default: latest',
   ),
-  graceMs: integer(
-    1_000,
-    SPAN_MS_MAX,
-    'A due time that has not started after this long is overdue. The default is 300000',
-  ),
+  graceMs: integer(1_000, SPAN_MS_MAX, 'A due time that has not started after this long is overdue. Default: 300000'),
   jitterMs: integer(0, LIMITS.ttlMsMax, 'Delays each start by a fixed time below this, from a hash of the name'),
-  attempts: integer(1, LIMITS.attemptsMax, 'The most runs for one due time. The default is 1'),
+  attempts: integer(1, LIMITS.attemptsMax, 'The most runs for one due time. Default: 1'),
   retryDelayMs: integer(
     1,
     LIMITS.retryDelayMsMax,
-    'With attempts: the first backoff, which doubles up to 30x. The default is 1000',
+    'With `attempts`: the first backoff, which doubles up to 30x. Default: 1000',
   ),
 }
 
@@ -54,7 +51,7 @@ export const calendarFields = (tag: number) => ({
 /** The fields of an acquire that claims a schedule's run, with tags from `tag`. */
 export const claimFields = (tag: number) => ({
   scheduled: addedFlag(
-    'With record "job": claim the run of the schedule that is due. If none is, the reply is LEASE_HELD',
+    'For a job: claim the run of its schedule that is due. If none is due, the response is LEASE_HELD',
     tag,
   ),
   ...calendarFields(tag + 1),
@@ -81,7 +78,7 @@ export const SCHEDULE_OPS = {
       number: 81,
       fields: {
         name: NAME,
-        holder: NAME,
+        holder: named('The worker that polls'),
         store: addedFlag('Replace the stored settings now. A worker sends it until its first poll has succeeded', 1),
         cron: added(cron, 2),
         timeZone: added(timeZone, 3),

@@ -38,11 +38,14 @@ export const WORKER_OPS = {
         format: POOL_ROUTING_FORMAT,
         absent: null,
       }),
-      takeover: trailing(flag('Take the ID at once, even if another process has it'), {
-        format: POOL_ROUTING_FORMAT,
-        absent: false,
-        presence: 'joined',
-      }),
+      takeover: trailing(
+        flag('Take the ID at once, even if another process has it. Send it only until this process has joined once'),
+        {
+          format: POOL_ROUTING_FORMAT,
+          absent: false,
+          presence: 'joined',
+        },
+      ),
     },
     reply: GRANTED,
     workClass: 'acquire',

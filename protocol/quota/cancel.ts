@@ -25,7 +25,7 @@ export interface CanceledTake {
 }
 
 export const CANCELED_AGE_MS = natural(
-  'Time since the first attempt was sent, or the last poll after which the take was still waiting',
+  "The time since the take's first attempt, or since its last poll that got STILL_WAITING",
 )
 
 /**
@@ -37,12 +37,17 @@ export const CANCELED_AGE_MS = natural(
 export const CANCEL_RESULT = reply({
   outcome: oneOf(
     ['refunded', 'notCharged', 'unknown', 'failed'],
-    'Refunded now or by an earlier cancel, not charged, too old to be found (unknown), or failed permanently',
+    '`refunded`: this or an earlier cancel has refunded the take. `notCharged`: no allowance is charged ' +
+      'for it. The tokens of a quota with only rates are not returned. `unknown`: the take may stay charged. ' +
+      'It is too old, or it had several keys, and one with usage has since been mapped to another quota. ' +
+      '`failed`: the cancel failed permanently',
   ),
   code: optional(
     value<ErrorCode>({
       type: 'string',
-      description: 'Why it failed: STALE if it was settled, or the error of the take',
+      description:
+        'Why it failed: FORBIDDEN without the permission `quota:take`, or STALE if the take was settled within ' +
+        'its TTL. A take without any `key` gets the error that it would get as a take',
     }),
   ),
   detail: optional(value<string>({ type: 'string', description: 'The message for that code' })),

@@ -215,7 +215,10 @@ export const QUOTA_SETTINGS: SettingsOf<QuotaSettings> = {
     flag: { name: 'initial', help: 'tokens in the bucket when the quota is created (default: full)' },
   },
   perKey: {
-    ...flag('Keep a separate bucket for each rate-limit key'),
+    ...flag(
+      'Keep a separate bucket for each rate-limit key. It cannot be combined with `parent`. Every PUT of a ' +
+        'per-key quota must state it',
+    ),
     default: false,
     affectsParent: false,
     flag: { name: 'per-key', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
@@ -229,7 +232,8 @@ export const QUOTA_SETTINGS: SettingsOf<QuotaSettings> = {
   },
   whenUnavailable: {
     ...scalar(
-      oneOf(['deny', 'allow'], 'What to do with a take that cannot be decided because there is no leader').schema,
+      oneOf(['deny', 'allow'], 'What to do with a take that the cluster cannot decide, as when it has no leader')
+        .schema,
       checkWhenUnavailable,
     ),
     default: 'deny',
@@ -241,7 +245,9 @@ export const QUOTA_SETTINGS: SettingsOf<QuotaSettings> = {
     ...tagged(
       nullable(
         text(
-          'Per-key quotas only: one rate that all keys share fairly, as TOKENS/TIME[:BURST], such as 1000/s. A change that omits it keeps it, and null removes it',
+          'Per-key quotas only: one rate that all keys share fairly, such as `1000/s`, or `1000/s:500` with a ' +
+            'burst of at least 10. It cannot be combined with `keys`. A change that omits it keeps it, and null ' +
+            'removes it',
           checkTotal,
         ),
       ),

@@ -11,7 +11,7 @@ import {
   type Field,
   flag,
   integer,
-  NAME,
+  named,
   natural,
   nullable,
   tagged,
@@ -48,8 +48,16 @@ const KEY_RULE = `1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8; required by pe
 
 /** What a take asks of one quota. */
 export const TAKE_ITEM = {
-  quota: NAME,
-  cost: withDefault(integer(1, LIMITS.quotaTokensMax, 'Tokens to take'), 1),
+  quota: named('The quota to take from'),
+  cost: withDefault(
+    integer(
+      1,
+      LIMITS.quotaTokensMax,
+      "Tokens to take. A cost above a burst, or above a third of the total's burst, gets 400. A cost above " +
+        "an allowance's limit gets 429, but waiting does not help",
+    ),
+    1,
+  ),
   /** Null except for a per-key quota. */
   key: withDefault(nullable(text(`Rate-limit key, ${KEY_RULE}`, checkQuotaKey)), null),
   /** If absent, the request selects no plan. */
@@ -92,12 +100,26 @@ export const TAKE_OPTIONS = {
    * Implies `estimate`, and yields to `ttlMs`. It never fails a take: one that cannot have a TTL, or finds no room for
    * one, is a plain estimate. The reply has `reservation` if the member applied it.
    */
-  defaultTtl: option(11, flag('On a quota with allowances, reserve the tokens for 1 hour')),
+  defaultTtl: option(
+    11,
+    flag(
+      'On a quota with allowances, reserve the tokens for 1 hour. If the memory for usage is full, the ' +
+        'reservation never expires',
+    ),
+  ),
   /**
    * A quota with allowances rejects such a take as UNBILLABLE, except for `plan` if the key has an assigned plan.
    * Other quotas, and shadow quotas, ignore it.
    */
-  unresolved: option(12, choice(['key', 'plan'], "The sender could not determine the request's key, or its plan")),
+  unresolved: option(
+    12,
+    choice(
+      ['key', 'plan'],
+      "Middleware sends this if it could not determine the request's key or plan. A quota with allowances " +
+        'then responds with 400 UNBILLABLE. It does not if it is a `shadow`, or if only the plan is unknown ' +
+        'and the key has an assigned one',
+    ),
+  ),
 }
 
 type Declared = ValuesOf<typeof TAKE_OPTIONS>

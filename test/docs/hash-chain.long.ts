@@ -1,4 +1,4 @@
-/** The reference's description of the hashed bytes is enough to verify a history in another language. */
+/** The specification's description of the hashed bytes is enough to verify a history in another language. */
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import t from '#tap'
@@ -8,14 +8,14 @@ import { generateHistory, jsonLines } from '../server/cli/support/history.js'
 import { ROOT } from './tour/pages.js'
 
 const verifyInPython = (path: string): string =>
-  execFileSync('python3', ['-I', 'test/python/hash_chain.py', join(ROOT, 'docs/reference/http.md'), path], {
+  execFileSync('python3', ['-I', 'test/python/hash_chain.py', join(ROOT, 'protocol/spec/http.md'), path], {
     cwd: ROOT,
     encoding: 'utf8',
   }).trim()
 
 const skip = programsMissing('python3')
 
-t.test('Python verifies a history from the reference alone', { skip }, async (t) => {
+t.test('Python verifies a history from the specification alone', { skip }, async (t) => {
   const { ok, file, enableAuthentication } = await applyCluster(t)
   await ok(`lease acquire ${'n'.repeat(200)} --holder alice --ttl 1h`)
   await ok(`lease revoke ${'n'.repeat(200)}`)

@@ -14,6 +14,8 @@ import { failingJob } from '../support/job-views.js'
 import { coverageRegions, differenceRegions } from '../system/conformance/tables.js'
 import { budgetTable } from './budgets.js'
 import { commandRegions, settingRegions } from './commands.js'
+import { loadDocument } from './http/document.js'
+import { httpRegions } from './http/reference.js'
 import { fillRegions, type Regions, table, wrap } from './markdown.js'
 import { maximumRegions } from './maximums.js'
 
@@ -90,6 +92,7 @@ export async function generatePages(): Promise<Page[]> {
     'configuration.md': settingRegions(),
     'differences.md': differenceRegions(),
     'errors.md': errorRegions(),
+    'http.md': httpRegions(await loadDocument()),
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
     '../operations/deploy.md': { budgets: budgetTable() },

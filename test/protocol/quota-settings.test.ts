@@ -1,6 +1,6 @@
 /** What follows from the declarations of a quota's settings, and the lists of them that are written by hand. */
 import { readFileSync } from 'node:fs'
-import { checkQuotaSpec, QUOTA_FIELD_NAMES, QUOTA_SETTING_NAMES, quotaFields, quotaOfFields } from '@leasehold/protocol'
+import { checkQuotaSpec, QUOTA_SETTING_NAMES, quotaFields, quotaOfFields } from '@leasehold/protocol'
 import { flag, integer, tagged } from '#protocol/operations/fields.js'
 import { settingsCodec } from '#protocol/quota/settings.js'
 import t from '#tap'
@@ -36,12 +36,6 @@ t.test('a spec ends before a setting of a later version, which a client ignores 
   const spec = checkQuotaSpec({ bandwidths: ['1/s'] })
   const fields = quotaFields(spec)
   t.strictSame(quotaOfFields([...fields, null, 99, 5], 0), { spec, end: fields.length })
-})
-
-t.test('the HTTP reference lists every field of a spec', async (t) => {
-  const [table] = /^\| quota field \|.*?\n\n/ms.exec(readFileSync('docs/reference/http.md', 'utf8'))!
-  const listed = [...table.matchAll(/^\| `(\w+)`/gm)].map(([, name]) => name)
-  t.strictSame(listed.sort(), [...QUOTA_FIELD_NAMES].sort())
 })
 
 t.test("Python's set_quota accepts every setting", async (t) => {

@@ -1,6 +1,6 @@
-"""Verifies an exported history as the HTTP reference describes, with no code of Leasehold and no MessagePack library.
+"""Verifies an exported history as the specification describes, with no code of Leasehold and no MessagePack library.
 
-Usage: hash_chain.py REFERENCE HISTORY. The constant bytes and the list of fields are read from the reference.
+Usage: hash_chain.py PAGE HISTORY. The constant bytes and the list of fields are read from that page.
 """
 
 import hashlib
@@ -34,7 +34,7 @@ def encode(section: str, value: str | int | None) -> bytes:
 
 
 def verify(reference: Path, history: Path) -> str:
-    section = reference.read_text().split("### The hash chain\n")[1].split("\n#")[0]
+    section = reference.read_text().split("## The hash chain\n")[1].split("\n#")[0]
     fields = re.findall(r"`(\w+)`", next(line for line in section.splitlines() if line.startswith("3. ")))
     previous, count = bytes(32), 0
     for line in history.read_bytes().splitlines():

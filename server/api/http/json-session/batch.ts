@@ -1,6 +1,6 @@
 /**
  * `POST /v1/batch` carries many requests of a JSON session in one HTTP request. Each is admitted, authorized and answered
- * on its own, and its response is streamed as soon as it is known. docs/reference/http.md has the format.
+ * on its own, and its response is streamed as soon as it is known. protocol/spec/http.md has the format.
  */
 import type { OutgoingHttpHeaders } from 'node:http'
 import { invalidArgument, ProtocolError } from '@leasehold/protocol'

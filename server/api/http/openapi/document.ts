@@ -31,10 +31,15 @@ const RESPONSE_HEADERS = {
   ETag: header('Identifies this state of the resource, for If-Match or If-None-Match'),
   Location: header('The same request at the leader'),
   RateLimit: header(
-    '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month", unless the headers would exceed 2.5 KiB',
+    '`"QUOTA";r=TOKENS;t=SECONDS`: `r` tokens remain, and more arrive in `t` seconds. With several limits, ' +
+      'an item for each follows, such as `"QUOTA:month"`, whose `t` is the time until that limit is full ' +
+      'again. Those items are omitted if the headers would exceed 2.5 KiB. In a denial, Retry-After equals ' +
+      'the first `t`. The format is that of draft-ietf-httpapi-ratelimit-headers',
   ),
   'RateLimit-Policy': header(
-    '"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds, within 1%, with the same items as RateLimit. q is the burst and w its refill time, scaled up if w would be fractional',
+    '`"QUOTA";q=TOKENS;w=SECONDS`: the sustained rate is `q` tokens per `w` seconds, within 1%. It has the ' +
+      'same items as RateLimit. `q` is the burst and `w` its refill time, both scaled up if `w` would be ' +
+      'fractional',
   ),
   'Retry-After': header('Seconds to wait before retrying; retryAfterMs is more precise', { type: 'integer' }),
   'WWW-Authenticate': header('The authentication scheme: Bearer'),

@@ -78,7 +78,7 @@ function initRoute(app: App, context: Context): void {
       schema: {
         operationId: 'initAccess',
         summary: 'Enable authentication and create an API key for admin',
-        description: 'Authentication cannot be disabled afterwards. The body is optional.',
+        description: 'Authentication cannot be disabled afterwards.',
         querystring: NoQuery,
         body: InitBody,
         response: responses({ 200: NewKey }, WRITE_ERRORS),
@@ -103,6 +103,9 @@ function apiKeyRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'createApiKey',
         summary: 'Create an API key for a principal',
+        description:
+          'The secret `key` is returned only once. To make the request safe to retry, generate the key yourself ' +
+          'and send its `hash`.',
         querystring: NoQuery,
         body: KeyBody,
         response: responses({ 200: NewKey }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
@@ -275,7 +278,8 @@ function introspectionRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'checkPermission',
         summary: 'Check whether a principal has a permission',
-        description: 'Checking a principal other than the caller requires access:manage, and ignores its groups.',
+        description:
+          "Checking a principal other than the caller needs `access:manage`, and ignores that principal's groups.",
         querystring: CheckQuery,
         response: responses({ 200: CheckResult }, ['NO_QUORUM']),
       },

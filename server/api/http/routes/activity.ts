@@ -61,6 +61,7 @@ export function activityRoute(app: App, context: Context, askPeers: AskPeers = a
       schema: {
         operationId: 'getClusterActivity',
         summary: "Get the cluster's request rates over the last 5 minutes, and its current problems",
+        description: 'It needs no quorum, and covers the members that respond.',
         querystring: NoQuery,
         response: responses({ 200: Activity }),
       },

@@ -28,6 +28,7 @@ export function backupRoute(app: App, context: Context): void {
       schema: {
         operationId: 'downloadBackup',
         summary: "Download a backup of the cluster's current state and history",
+        description: 'The backup is not compressed. The response header Leasehold-Format has its data format.',
         querystring: NoQuery,
         response: responses({ 200: Backup }, ['NO_QUORUM', 'OVERLOADED'], 'application/octet-stream'),
       },

@@ -130,7 +130,7 @@ function memberRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'replaceMember',
         summary: 'Replace a member whose data directory is lost',
-        description: 'Repeat the request while it returns 202.',
+        description: 'Repeat the request while it returns 202. To keep the address, send `{}`.',
         params: IdParams,
         querystring: NoQuery,
         body: ReplaceBody,

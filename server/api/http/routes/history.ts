@@ -43,6 +43,7 @@ export function historyRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'listLeaseHistory',
         summary: 'List the history events of a lease',
+        description: 'It pages and fails like `GET /v1/history`.',
         params: NameParams,
         querystring: EventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),
@@ -60,7 +61,13 @@ export function historyRoutes(app: App, context: Context): void {
       config: { op: OP.history, needs: 'by name' },
       schema: {
         operationId: 'listHistory',
-        summary: 'List history events, optionally by name prefix, type, principal, holder and time',
+        summary: 'List history events',
+        description:
+          'A cursor is valid on every member. Send the same `since`, `until` and `order` with every page. To ' +
+          'poll after the last page, pass its `head` as `after`.\n\n' +
+          'If `after` or `since` reaches events that were trimmed, the response is 410 CURSOR_COMPACTED. For ' +
+          '`since`, its completeSince is the earliest time that succeeds. If a page reaches events that this ' +
+          'member lacks, the response is 500 AUDIT_CORRUPT.',
         querystring: AllEventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),
       },

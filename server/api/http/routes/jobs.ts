@@ -19,8 +19,10 @@ export function jobRoutes(app: App, context: Context): void {
       config: { op: OP.list, needs: 'by name' },
       schema: {
         operationId: 'listJobs',
-        summary: 'List jobs, leaders and partition groups, with the failing, overdue and unowned ones first',
-        description: 'One whose status changes between two pages may be missing, or appear on both.',
+        summary: 'List jobs, leaders and partition groups, the most urgent first',
+        description:
+          'Within each status, the list is in name order. An entry whose status changes between two pages may be ' +
+          'missing, or appear on both.',
         querystring: JobsQuery,
         response: responses({ 200: JobPage }, ['NO_QUORUM']),
       },
@@ -64,7 +66,9 @@ export function jobRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'deleteJob',
         summary: 'Delete the records of a job, a leader or a partition group that no longer runs',
-        description: 'That never changes who may run. If it runs again, it gets a new record.',
+        description:
+          'This also deletes its schedule. The lease and an open window of attempts stay, so it never changes ' +
+          'who may run. If the job runs again, it gets a new record.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -84,6 +88,9 @@ function workerRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'getBackoff',
         summary: 'Get how long a partition must not run, or a new worker must wait before it joins',
+        description:
+          'For a partition, name its group and its `slot`. For a new worker, name the lease `GROUP/workers`, ' +
+          'with slot 0.',
         params: NameParams,
         querystring: BackoffQuery,
         response: responses({ 200: Backoff }, ['NO_QUORUM']),
@@ -101,7 +108,9 @@ function workerRoutes(app: App, context: Context): void {
       config: { op: OP.hang },
       schema: {
         operationId: 'reportHang',
-        summary: "Report a call that still runs although its partition's grant has ended, or its return",
+        summary: "Report a call that still runs although its partition's grant has ended",
+        description:
+          'Repeat the report within ttlMs for as long as the call runs. When the call returns, send a ttlMs of 0.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,

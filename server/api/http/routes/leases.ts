@@ -49,7 +49,13 @@ function acquireRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'acquireLease',
         summary: 'Acquire a lease, optionally waiting for it',
-        description: 'A request that had to wait gets an offer (202). Claim it by renewing within claimWithinMs.',
+        description:
+          'If the lease is free, the response is a grant (200). If it is held, the response is 409 LEASE_HELD.\n\n' +
+          'With waitMs, the request joins a queue instead. It stays open until it times out (409) or gets an ' +
+          'offer (202). Claim the offer by renewing its `token` within claimWithinMs.\n\n' +
+          'Closing the connection leaves the queue. If the request has an Idempotency-Key or a ' +
+          'Leasehold-Sequence, its position and deadline are kept for 5 s, so you can repeat it on any member. ' +
+          'Do so if a proxy closes the idle connection, or returns 502 or 504.',
         params: NameParams,
         querystring: NoQuery,
         headers: AcquireHeaders,
@@ -73,7 +79,8 @@ function acquireRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'cancelAcquire',
         summary: 'Cancel the acquire that has this Idempotency-Key or Leasehold-Sequence',
-        description: 'Removes the request from the queue, or releases the grant or offer that it already received.',
+        description:
+          'This removes the request from the queue, or releases the grant or offer that it has already received.',
         params: NameParams,
         querystring: NoQuery,
         headers: CancelHeaders,
@@ -104,6 +111,11 @@ function holderRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'renewLease',
         summary: 'Renew a lease, or claim an offer',
+        description:
+          'A renewal is safe to retry. It can also report the outcomes of runs that have ended, with `runs`.\n\n' +
+          'If the grant has ended, the response is 410 LEASE_LOST. Its `reason` is `expired`, `released`, ' +
+          '`revoked` or `transferred`. After an hour at most, the reason becomes `superseded` if the name has a ' +
+          'newer grant, and otherwise `unknown`.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -124,6 +136,11 @@ function holderRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'releaseLease',
         summary: 'Release a lease',
+        description:
+          'A release is safe to retry. It does not accept `record`, expectEveryMs or `daemon`.\n\n' +
+          'If the lease was acquired with `record`, report the outcome with `runs`. If a recorded grant expires, ' +
+          'or is revoked or canceled, the cluster records that as an error. It does not do so for a job that has ' +
+          'already reported its outcome.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -147,6 +164,9 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'transferLease',
         summary: 'Transfer a lease to a holder that is waiting for it',
+        description:
+          'The waiter gets an offer. A transfer is safe to retry. If you get no response, it may still succeed, ' +
+          'so stop using the lease. A transfer cannot report an outcome, so report that with a renewal first.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -163,6 +183,7 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'revokeLease',
         summary: 'Revoke every grant of a lease, or one of them',
+        description: '`token` may be in the body instead of the URL.',
         params: NameParams,
         querystring: HolderQuery,
         headers: IdempotentHeaders,
@@ -186,7 +207,9 @@ function readRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'getLease',
         summary: 'Get a lease and its holders',
-        description: 'Without `token`, the response has `job` if outcomes are recorded for the name.',
+        description:
+          'The response is 404 if the lease has no holder, or none with this `token`. Without `token`, the ' +
+          'response has `job` if outcomes are recorded for the name.',
         params: NameParams,
         querystring: HolderQuery,
         response: responses({ 200: Lease }, ['LEASE_NOT_FOUND', 'NO_QUORUM']),

@@ -36,7 +36,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       schema: {
         operationId: 'getBlastRadius',
         summary: 'Estimate how many tenants the loss of some workers would affect',
-        description: 'Give at least one of workers, zone, tenant and down. Their workers are combined.',
+        description: 'Give at least one of `workers`, `zone`, `tenant` and `down`. Their workers are combined.',
         params: NameParams,
         querystring: BlastRadiusQuery,
         response: responses({ 200: BlastRadiusResponse }, ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM']),

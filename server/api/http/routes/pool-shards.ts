@@ -86,7 +86,7 @@ function getRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'explainShard',
         summary: "Explain how a tenant's workers were chosen",
-        description: 'In an isolated pool, shards are stored rather than computed, so zones and deal are empty.',
+        description: 'In an isolated pool, shards are stored rather than computed, so `zones` and `deal` are empty.',
         params: ShardParams,
         querystring: NoQuery,
         response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
@@ -101,7 +101,7 @@ function getRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'explainShardByQuery',
         summary: "Explain how a tenant's workers were chosen, with the tenant in the query",
-        description: 'For the tenants . and .., which URL parsers remove from a path.',
+        description: 'Use this for the tenants `.` and `..`, which URL parsers remove from a path.',
         params: NameParams,
         querystring: ExplainQuery,
         response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
@@ -224,7 +224,9 @@ function writeRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'assignShard',
         summary: 'Assign a shard to a tenant of an isolated pool',
-        description: 'It shares at most overlapMax workers with any other shard. A tenant that has a shard keeps it.',
+        description:
+          'The shard shares at most overlapMax workers with any other. If there is no such shard, the response ' +
+          'is 409 POOL_FULL. A tenant that has a shard keeps it.',
         params: ShardParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,

@@ -20,7 +20,13 @@ export function shardSizeRoutes(app: App, context: Context): void {
     '/v1/pools/:name/sizes/:tenant',
     {
       config,
-      schema: { operationId: 'setShardSize', summary: "Store a tenant's own shard size", ...schema, body: SizeBody },
+      schema: {
+        operationId: 'setShardSize',
+        summary: "Store a tenant's own shard size",
+        description: 'Only a stateless pool can store sizes, for up to sizedTenantsMax tenants.',
+        ...schema,
+        body: SizeBody,
+      },
     },
     (request, reply) =>
       execute(context, request, reply, OPERATIONS.shardSizeSet, { ...request.body, ...request.params }),

@@ -34,7 +34,18 @@ function putRoute(app: App, context: Context): void {
       schema: {
         operationId: 'joinOrCheckIn',
         summary: 'Join a pool as a worker, or check in',
-        description: 'Without a token, the worker joins. With its fencing token, it checks in. The body is optional.',
+        description:
+          'To join, send no `token`. If another process has the ID, the join fails with 409 LEASE_HELD. To check ' +
+          'in, send only the `token` that the join returned. To change its zone, weight or meta, a worker must ' +
+          'join again.\n\n' +
+          'After an outage, keep checking in with the same token. If a check-in returns 410 LEASE_LOST, its ' +
+          '`reason` decides what the worker must do:\n\n' +
+          '- `expired`: it missed its TTL, and is down or a tombstone. Join again.\n' +
+          '- `unknown`: it was down, and the pool no longer has its ID. Join again.\n' +
+          '- `superseded`: another process has joined with the ID, possibly while this one was down. Stop.\n' +
+          '- `revoked`: an operator removed it while it was checking in. Stop.\n' +
+          '- `released`: it has left, or it was removed while it was down and still has an entry. Stop.\n' +
+          '- `deleted`: the pool was deleted. Stop, even if the pool exists again.',
         params: WorkerParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -81,7 +92,13 @@ function deleteRoute(app: App, context: Context): void {
       schema: {
         operationId: 'removeWorker',
         summary: 'Remove a worker from a pool immediately',
-        description: 'A worker leaves by sending its fencing token. Without one, the worker is removed by force.',
+        description:
+          'A worker leaves by sending its `token`, and its tenants get another worker. An operator omits the ' +
+          'token to remove it by force.\n\n' +
+          'A leave is safe to repeat, and also succeeds with an expired token. A worker that is stuck or ' +
+          'unhealthy must therefore send `crashed=true`, or not leave at all. A plain leave would let the tenant ' +
+          'that caused the problem move on to other workers.\n\n' +
+          'A leave returns 410 if another process has the ID, and 404 if the pool is gone. Neither needs a retry.',
         params: WorkerParams,
         querystring: LeaveQuery,
         headers: Headers,

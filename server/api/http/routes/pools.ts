@@ -66,7 +66,9 @@ function writeRoutes(app: App, context: Context): void {
         operationId: 'setPool',
         responseHeaders: ['ETag'],
         summary: 'Create a pool or replace its settings',
-        description: 'Omitted fields take their defaults.',
+        description:
+          'Omitted fields take their defaults. A change fails with 409 POOL_CONFLICT if existing workers or ' +
+          'assigned shards do not fit it.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
@@ -87,7 +89,12 @@ function writeRoutes(app: App, context: Context): void {
         operationId: 'updatePool',
         responseHeaders: ['ETag'],
         summary: 'Change some settings of a pool, and keep the rest',
-        description: 'It needs pool:read and pool:set. Concurrent updates of different settings all take effect.',
+        description:
+          'The body is plain JSON, not a merge patch. Only the settings in it change, so concurrent updates of ' +
+          'different settings all take effect. An update never creates the pool. It needs the permissions ' +
+          '`pool:read` and `pool:set`. A pool that becomes `stateless` loses its overlapMax.\n\n' +
+          'Send an Idempotency-Key, or a retry can undo a later change. If you reuse that key for a different ' +
+          'update, or after an error, the update is executed as a new request.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
@@ -153,6 +160,9 @@ function readRoutes(app: App, context: Context): void {
         operationId: 'getPoolMap',
         responseHeaders: ['ETag'],
         summary: "Get a pool's map: the workers and settings from which shards are computed",
+        description:
+          "The map has every input of a stateless pool's shard function. Poll with If-None-Match to get 304 " +
+          'while nothing changes. The ETag is the same on every member.',
         params: NameParams,
         querystring: NoQuery,
         headers: RevalidationHeaders,

@@ -36,8 +36,7 @@ export function quotaActivityRoutes(app: App, context: Context, activity: Cluste
       config: { op: OP.quotaTop },
       schema: {
         operationId: 'listTopKeys',
-        summary:
-          'List the keys of a per-key quota that request the most tokens, are denied most often, wait longest, or are throttled',
+        summary: 'List the busiest or most limited keys of a per-key quota',
         params: NameParams,
         querystring: TopQuery,
         response: responses({ 200: Top }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),

@@ -31,7 +31,8 @@ export function assignmentsRoute(app: App, context: Context): void {
         operationId: 'changeKeyAssignments',
         summary: 'Set or remove the plans and anchors of many rate-limit keys',
         description:
-          'Not atomic: check failures. If every change fails with the same code, the response is the first error.',
+          'The changes are not atomic, so check `failures` in a 200 response. If every change fails with the ' +
+          'same code, the response is the first error instead. The request is safe to repeat.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,

@@ -70,6 +70,9 @@ export function keyRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'getQuotaKey',
         summary: 'Get the remaining tokens of a rate-limit key',
+        description:
+          "`limits` are those of the plan that applies to the key's takes. `usage` counts its takes under any " +
+          'plan.',
         params: KeyParams,
         querystring: KeyQuery,
         headers: Headers,
@@ -117,7 +120,10 @@ export function keyRoutes(app: App, context: Context): void {
       config: { op: OP.keyChange },
       schema: {
         operationId: 'resetQuotaKey',
-        summary: "Refill a rate-limit key's buckets, and move its usage in the current windows to cleared",
+        summary: "Refill a rate-limit key's rates and allowances",
+        description:
+          "The key's usage in the current windows moves from `used` to `cleared`, and stays billable. Send a new " +
+          'Idempotency-Key with each reset. A retry with the same key returns `replayed: true`.',
         params: KeyParams,
         querystring: ResetQuery,
         headers: IdempotentHeaders,
@@ -136,9 +142,17 @@ export function keyRoutes(app: App, context: Context): void {
       config: { op: OP.keyChange },
       schema: {
         operationId: 'settleQuotaKey',
-        summary: 'Settle the tokens reserved for a rate-limit key against the actual cost',
+        summary: 'Correct a take to its actual cost',
         description:
-          'Send the receipt of the take, and actual. Refunds or charges the difference, which can leave the key in debt.',
+          "Send the take's `receipt` unchanged, and the `actual` cost. The cluster refunds or charges the " +
+          'difference, which can leave the key in debt. If a take charged several quotas, settle it at each one. ' +
+          'Only the first settle of a receipt counts, so it is safe to repeat, even without an Idempotency-Key.\n\n' +
+          "Instead of the receipt, you can send the take's `key`, `plan`, tokens (as `reserved`), takenAtMs and " +
+          '`estimate`. On a quota with allowances, the settle can get 400 if it omits one that the take had. To ' +
+          'charge without a take, send `key`, `reserved: 0`, `actual` and any `plan`. Without a receipt, send a ' +
+          'new Idempotency-Key with each settle. A retry with the same key returns `replayed: true`, even if its ' +
+          'amounts differ.\n\n' +
+          'A settle that gets 200 is billed. If its window is no longer kept, it gets 410 USAGE_DROPPED.',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -158,7 +172,10 @@ export function keyRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'settleReservation',
         summary: 'Settle a reservation that has a TTL against the actual cost',
-        description: 'After it has expired, this charges the actual cost. The first settle of a reservation counts.',
+        description:
+          'This is a settle that names the take by the `id` of its `reservation`, instead of by its receipt. ' +
+          'Only the first settle of a reservation counts. If the reservation has expired, the settle charges the ' +
+          'actual cost.',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -218,6 +235,9 @@ function grantRoute(app: App, context: Context): void {
       schema: {
         operationId: 'grantKeyTokens',
         summary: "Add tokens to a rate-limit key's allowances until their current windows end",
+        description:
+          'Send a new Idempotency-Key with each grant. A retry with the same key returns `replayed: true`, even ' +
+          'if its amount differs. That key is kept for 7 days, and is shared by all principals.',
         params: KeyParams,
         querystring: KeyTagQuery,
         headers: IdempotentHeaders,
@@ -310,6 +330,7 @@ function planRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'setKeyPlan',
         summary: 'Assign a plan to a rate-limit key',
+        description: "The assigned plan overrides the plan that the key's takes name.",
         params: KeyParams,
         querystring: KeyTagQuery,
         headers: IdempotentHeaders,

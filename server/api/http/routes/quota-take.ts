@@ -57,7 +57,16 @@ export function takeRoutes(app: App, context: Context): void {
         operationId: 'takeTokens',
         responseHeaders: ['RateLimit', 'RateLimit-Policy'],
         summary: 'Take tokens from a quota',
-        description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
+        description:
+          'If the quota has too few tokens, the response is 429 QUOTA_EXCEEDED with retryAfterMs. During a pause ' +
+          "or a block, its `reason` is `paused` or `blocked`. If the quota's total denies the take, `exhausted` " +
+          'has `total`. That item of `limits` and of the headers then has no tokens until the retry time.\n\n' +
+          'A take from a quota with allowances is charged once for each Idempotency-Key, rate-limit key and ' +
+          'cost. Other takes may be charged for each attempt. A denied take is evaluated again if you repeat it. ' +
+          'Number your retries with Leasehold-Attempt: once one is denied, earlier attempts get STALE instead of ' +
+          'being charged late.\n\n' +
+          'With `estimate`, ttlMs or defaultTtl, the take is a reservation. Its tokens are not billable until ' +
+          'you settle it.',
         params: NameParams,
         querystring: NoQuery,
         headers: TakeHeaders,
@@ -103,7 +112,7 @@ export function takeRoutes(app: App, context: Context): void {
         operationId: 'takeTokensFromMany',
         responseHeaders: ['RateLimit', 'RateLimit-Policy'],
         summary: 'Take tokens from several quotas, all or nothing',
-        description: 'Sets the RateLimit headers only if there is one item.',
+        description: 'This take cannot wait. The response has the RateLimit headers only if there is one item.',
         querystring: NoQuery,
         headers: IdempotentHeaders,
         body: TakeManyBody,
@@ -120,7 +129,13 @@ export function takeRoutes(app: App, context: Context): void {
         operationId: 'cancelTakes',
         summary: 'Cancel takes whose admissions will not be used',
         description:
-          'Refunds the allowances of each take that was charged, and rejects its later attempts. It can be repeated.',
+          'A take that timed out may have been charged to an allowance. If you give up on it, cancel it. The ' +
+          "cluster refunds it and closes its reservation. For 10 minutes, it rejects the take's idempotency key " +
+          'with STALE, so use a new key to take again.\n\n' +
+          'Send the cancel as the same principal as the take, and with the same values. If any of them differs, ' +
+          'the outcome is `notCharged`, even for a quota that does not exist.\n\n' +
+          'If the request fails, it is safe to repeat on any member. Do not cancel a take that you have settled: ' +
+          'the settle stays in effect, whatever the cancel reports.',
         querystring: NoQuery,
         headers: Headers,
         body: CancelTakesBody,

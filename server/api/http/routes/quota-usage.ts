@@ -27,7 +27,10 @@ export function usageRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'listKeyUsage',
         summary: "List each key's usage in its current or ended calendar windows",
-        description: 'All pages show the same windows. A page may be empty although next is not null.',
+        description:
+          'This is the usage report, from which you bill. It has a row for each key and window. All pages show ' +
+          'the same windows. If a window since endedSince is no longer kept, the response is 410 USAGE_DROPPED. ' +
+          'Its completeSince is the earliest time that succeeds.',
         params: NameParams,
         querystring: KeyUsageQuery,
         response: responses({ 200: KeyUsagePage }, [

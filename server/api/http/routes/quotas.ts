@@ -66,7 +66,9 @@ function writeRoutes(app: App, context: Context): void {
         responseHeaders: ['ETag'],
         summary: 'Create a quota or replace its settings',
         description:
-          'Omitted fields take their defaults, except that allowances, timeZone and plans keep their stored values. With If-Match, omitted plans are removed. For a quota that is per-key, perKey is required.',
+          'Omitted fields take their defaults, but `allowances`, timeZone, `total` and `plans` keep their stored ' +
+          'values. With If-Match, omitted plans are removed. If an omission would stop billing, the request ' +
+          'fails with 409 QUOTA_CONFLICT.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
@@ -98,7 +100,12 @@ function writeRoutes(app: App, context: Context): void {
         operationId: 'updateQuota',
         responseHeaders: ['ETag'],
         summary: 'Change some settings of a quota, and keep the rest',
-        description: 'It needs quota:read and quota:set. Concurrent updates of different settings all take effect.',
+        description:
+          'The body is plain JSON, not a merge patch. Only the settings in it change, so concurrent updates of ' +
+          'different settings all take effect. An update never creates the quota. It needs the permissions ' +
+          '`quota:read` and `quota:set`.\n\n' +
+          'Send an Idempotency-Key, or a retry can undo a later change. If you reuse that key for a different ' +
+          'update, or after an error, the update is executed as a new request.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,

@@ -31,10 +31,21 @@ const CONTROL = {
   response: responses({ 200: ScheduleControlled }, [...WRITE_ERRORS, 'JOB_NOT_FOUND', 'IDEMPOTENCY_MISMATCH', 'STALE']),
 } as const
 
-const SUMMARIES: Readonly<Record<Exclude<ScheduleAction, 'pause'>, string>> = {
-  resume: 'Resume a paused schedule',
-  trigger: 'Run a schedule now: its first failed span, or else the due time that is waiting, or else a new one',
-  skip: "Give up a schedule's failed spans, or if it has none, its retry and the due times that are waiting",
+const ACTIONS: Readonly<Record<Exclude<ScheduleAction, 'pause'>, { summary: string; description?: string }>> = {
+  resume: { summary: 'Resume a paused schedule' },
+  trigger: {
+    summary: 'Run a schedule now',
+    description:
+      'A worker runs the first of these that exists: a retry that is waiting, the first failed span, or a ' +
+      'due time that has passed without a run. If there is none, it runs an extra span.',
+  },
+  skip: {
+    summary: "Give up a schedule's failed or waiting runs",
+    description:
+      'If the schedule has failed spans, this gives up only those. Otherwise it gives up a retry that is ' +
+      'waiting, and the due times that have passed without a run. During a run, it fails with 409 ' +
+      'JOB_CONFLICT.',
+  },
 }
 
 export function scheduleRoutes(app: App, context: Context): void {
@@ -44,7 +55,11 @@ export function scheduleRoutes(app: App, context: Context): void {
       config: { op: OP.schedulePoll },
       schema: {
         operationId: 'pollSchedule',
-        summary: "Store a schedule if necessary, and get the time until its worker's next poll or claim",
+        summary: 'Store a schedule, and get the time until its next run or poll',
+        description:
+          "Send the worker's settings with every poll. The poll stores them if the job has no schedule yet. If " +
+          'the response has a waitMs of 0, claim the run: acquire the lease with `record: "job"` and `scheduled: ' +
+          'true`.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -65,18 +80,24 @@ export function scheduleRoutes(app: App, context: Context): void {
     '/v1/jobs/:name/pause',
     {
       config: { op: OP.scheduleControl },
-      schema: { operationId: 'pauseSchedule', summary: 'Pause a schedule', ...CONTROL, body: SchedulePauseBody },
+      schema: {
+        operationId: 'pauseSchedule',
+        summary: 'Pause a schedule',
+        description: 'While it is paused, only a trigger starts a run.',
+        ...CONTROL,
+        body: SchedulePauseBody,
+      },
       preValidation: defaultToEmptyBody,
     },
     (request, reply) =>
       execute(context, request, reply, scheduleControl, { ...request.body, ...request.params, action: 'pause' }),
   )
-  for (const [action, summary] of Object.entries(SUMMARIES))
+  for (const [action, texts] of Object.entries(ACTIONS))
     app.post(
       `/v1/jobs/:name/${action}`,
       {
         config: { op: OP.scheduleControl },
-        schema: { operationId: `${action}Schedule`, summary, ...CONTROL, body: ScheduleVerbBody },
+        schema: { operationId: `${action}Schedule`, ...texts, ...CONTROL, body: ScheduleVerbBody },
         preValidation: defaultToEmptyBody,
       },
       (request, reply) => execute(context, request, reply, scheduleControl, { ...request.params, action }),

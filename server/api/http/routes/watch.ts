@@ -41,7 +41,14 @@ export function watchRoutes(app: App, context: Context): void {
         operationId: 'watchHistory',
         summary: 'Stream history events as server-sent events',
         description:
-          'Resumes after the cursor in Last-Event-ID, or else in `after`. Without either, it starts now. EventSource does not reconnect after an HTTP error, so a request that accepts only text/event-stream gets a 503 as an `end` event.',
+          'The stream starts after the cursor in the header Last-Event-ID, or else in `after`. Without either, ' +
+          'it starts with the next event. The server sends a comment every 15 s, so reconnect after a longer ' +
+          'silence. A stream that fails sends an `end` event with a problem document.\n\n' +
+          "To track a lease's state, read the lease after the response's headers have arrived. Every change is " +
+          'then in that read or in the stream.\n\n' +
+          'In a browser, read the lease at each `open` event. Call addEventListener for each event type, because ' +
+          '`onmessage` does not fire. EventSource does not reconnect after an HTTP error, so a request that ' +
+          'accepts only `text/event-stream` gets a 503 as an `end` event.',
         querystring: WatchQuery,
         response: responses(
           { 200: EventStream },

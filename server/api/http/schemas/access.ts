@@ -1,25 +1,35 @@
 /** Schemas for API keys and roles. */
 import { LIMITS, VERBS } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { ClusterId, DisplayName, Exact, Name, Nullable } from './common.js'
+import { ClusterId, DisplayName, Exact, Name, Named, Nullable } from './common.js'
 
 const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })
 const Principal = Type.String({
   description:
     'The owner of an API key, cert:NAME or jwt:SUBJECT; in a role or a check, also group:NAME. Names are returned percent-encoded',
 })
-const Prefix = Type.String({ description: 'Matches every name that starts with it; the empty string matches all' })
+const Prefix = Type.String({
+  description: 'The rule covers every name that starts with this. The empty string covers all names',
+})
 const scope = {
   prefix: Prefix,
   includeName: Type.Optional(
-    Type.Boolean({ description: 'Also matches the name before the / that must end the prefix: a, for the prefix a/' }),
+    Type.Boolean({
+      description:
+        'With a prefix such as `a/`, the rule also matches the name `a`. The prefix must end in a slash. The ' +
+        'CLI writes that rule as `a`',
+    }),
   ),
 }
-const Rules = Type.Array(Type.Object({ ...scope, verbs: Type.Array(Type.Unsafe<(typeof VERBS)[number]>(Verb)) }))
+const Rules = Type.Array(Type.Object({ ...scope, verbs: Type.Array(Type.Unsafe<(typeof VERBS)[number]>(Verb)) }), {
+  description: 'What is allowed, and on which names',
+})
 const hash = Type.Optional(
   Type.String({
     pattern: '^[0-9a-f]{64}$',
-    description: 'Hex SHA-256 of a key that you generated (32 or more random characters); makes retries safe',
+    description:
+      'The hex SHA-256 of a key that you generated from 32 or more random characters. It makes the request ' +
+      'safe to retry',
   }),
 )
 
@@ -27,7 +37,7 @@ const expiresAt = Nullable(Type.String({ description: 'When the API key expires,
 
 export const InitBody = Exact({ hash })
 export const KeyBody = Exact({
-  principal: Name,
+  principal: Named('Who the key belongs to'),
   roles: Type.Optional(
     Type.Array(Name, { maxItems: LIMITS.keyRolesMax, description: 'Roles to add the principal to' }),
   ),
@@ -41,10 +51,10 @@ export const KeyBody = Exact({
   hash,
 })
 export const KeyIdParams = Type.Object({ id: Type.String({ description: 'Key ID, as shown in the list of keys' }) })
-export const KeysQuery = Exact({ principal: Type.Optional(Name) })
+export const KeysQuery = Exact({ principal: Type.Optional(Named('List only the keys of this principal')) })
 export const Key = Type.Object({
   id: Type.String({ description: 'Key ID; not a secret' }),
-  principal: Name,
+  principal: Named('Who the key belongs to'),
   createdBy: Type.String({ description: 'The principal that created the key' }),
   createdAt: Type.String({ description: "Creation time by the leader's wall clock, in ISO 8601" }),
   expiresAt,
@@ -71,7 +81,7 @@ export const RoleBody = Exact({
   ),
 })
 export const Role = Type.Object({
-  name: Name,
+  name: Named('The role'),
   version: Type.Integer({ minimum: 1, description: 'Increases with every change of the role' }),
   rules: Rules,
   principals: Type.Array(Principal),
@@ -88,7 +98,7 @@ export const WhoAmI = Type.Object({
   keyId: Nullable(Type.String({ description: 'ID of the API key used; null for other credentials' })),
   expiresAt,
   groups: Type.Array(Type.String(), { description: 'The groups in the JWT, as roles name them' }),
-  roles: Type.Array(Name),
+  roles: Type.Array(Name, { description: 'The roles that the principal has' }),
   rules: Rules,
   cluster: Type.Object({ id: ClusterId, displayName: DisplayName }, { description: 'The cluster that responded' }),
   format: Type.Integer({ minimum: 1, description: "The cluster's active format" }),

@@ -22,7 +22,7 @@ export const Activity = Type.Object({
   problems: Type.Array(
     Type.Object({
       severity: Enum(['warning', 'critical'], 'Critical problems come first'),
-      code: Type.String(),
+      code: Type.String({ description: 'Identifies the kind of problem, for programs' }),
       detail: Type.String({ description: 'For people: the summary, the cause and the advice in one text' }),
       summary: Type.Optional(Type.String({ description: 'What is wrong. Absent if an older member reports it' })),
       cause: Type.Optional(Type.String({ description: 'A clause that follows the summary' })),

@@ -24,6 +24,7 @@ import {
   type LossReason,
   NAME,
   NEXT,
+  named,
   OFFER,
   PERIODS,
   PREFIX,
@@ -46,6 +47,7 @@ import { Int32, withInt32 } from './widths.js'
 export const Exact = <P extends TProperties>(properties: P) => Type.Object(properties, { additionalProperties: false })
 
 export const Name = schemaOf(NAME)
+export const Named = (meaning: string): typeof Name => schemaOf(named(meaning))
 export const Token = schemaOf(TOKEN)
 export const Nullable = <T extends TSchema>(schema: T) => Type.Union([schema, Type.Null()])
 export const Ms = (description: string) => Type.Integer({ minimum: 0, description })
@@ -66,7 +68,8 @@ export const Next = schemaOf(NEXT)
 const view = responseProperties(LEASE_VIEW.fields)
 export const Ttl = Int32(view.ttlMs)
 
-export const NameParams = Type.Object({ name: Name })
+export const ResourceName = Named('The lease, job, quota, pool or role')
+export const NameParams = Type.Object({ name: ResourceName })
 export const NoQuery = Exact({})
 
 export const AcquireBody = Exact(
@@ -115,14 +118,15 @@ export const EventsQuery = Exact({
   order: Type.Optional(
     Type.Union([Type.Literal('oldest'), Type.Literal('newest')], {
       default: 'oldest',
-      description: 'Which come first',
+      description: 'Which events come first',
     }),
   ),
   gaps: Type.Optional(
     Type.Union([Type.Literal('fail'), Type.Literal('skip')], {
       default: 'fail',
       description:
-        'Whether paging fails or continues at events that this member lacks (AUDIT_CORRUPT), and at trimmed ones after `since` (CURSOR_COMPACTED)',
+        'With `skip`, paging continues past events that this member lacks, and lists them in `gaps`. If ' +
+        '`since` reaches trimmed events, the page has trimmedBefore instead of an error',
     }),
   ),
 })
@@ -136,7 +140,7 @@ export const OptionalBackoffCause = Type.Optional(
 )
 
 export const Granted = Type.Object({
-  name: Name,
+  name: view.name,
   ...withInt32(omit(responseProperties(GRANTED.fields), 'recorded', 'run'), 'ttlMs', 'remainingMs', 'slot', 'slots'),
   clusterId: ClusterId,
   run: Type.Optional(
@@ -155,8 +159,8 @@ export const Granted = Type.Object({
   ),
 })
 export const Offered = Type.Object({
-  name: Name,
-  holder: Name,
+  name: view.name,
+  holder: view.holder,
   offered: Type.Literal(true),
   ...withInt32(responseProperties(OFFER.fields), 'claimWithinMs', 'ttlMs', 'slot', 'slots'),
   clusterId: ClusterId,
@@ -219,7 +223,8 @@ const PendingPlanChange = Type.Object(
 
 const settingChange = Type.Object({
   setting: Type.String({
-    description: 'A field of the spec, or rate, allowance, plans.PLAN.rate, plans.PLAN.allowance or keys.KEY',
+    description:
+      'The name of a setting, or `rate`, `allowance`, `plans.PLAN.rate`, `plans.PLAN.allowance` or `keys.KEY`',
   }),
   from: Nullable(Type.String({ description: 'The old value; null if there was none' })),
   to: Nullable(Type.String({ description: 'The new value; null if it was removed' })),
@@ -227,7 +232,7 @@ const settingChange = Type.Object({
 
 /** The response to an update of a quota or a pool. */
 export const Updated = Type.Object({
-  name: Name,
+  name: Named('The quota or pool'),
   version: Type.Integer({ minimum: 1, description: 'The version after the update' }),
   replayed: Replayed,
   changes: Type.Optional(Type.Array(settingChange, { description: 'What the update changed. Absent in a replay' })),
@@ -237,7 +242,7 @@ export const IfVersion = Type.Optional(
   Type.Integer({
     minimum: 0,
     maximum: LIMITS.tokenMax,
-    description: 'Apply the update only to this version, like If-Match',
+    description: 'Apply the update only to this version. It is the same as If-Match, for a proxy that removes headers',
   }),
 )
 
@@ -256,7 +261,7 @@ export const HistoryEvent = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
   cursor: Type.String({ description: 'Pass as `after` to continue after this event' }),
   type: Enum(EVENT_TYPES, 'The kind of change'),
-  name: Name,
+  name: Named('The lease, quota, pool or role that changed. For an API key, its principal'),
   holder: Type.String({
     description: 'The lease holder, worker, tenant, API key ID, or key of a per-key quota; otherwise empty',
   }),
@@ -323,16 +328,22 @@ export const Member = Type.Object({
   format: Nullable(Format('Newest data format that the member supports, or the one that it holds')),
   holdsFormat: Type.Boolean({ description: 'Whether the member was started with --hold-format' }),
 })
-export const IdParams = Type.Object({ id: Type.String({ description: 'A member ID, or MEMBER@DIRECTORY' }) })
+export const IdParams = Type.Object({
+  id: Type.String({
+    description: 'A member ID. To distinguish a new data directory from the one that it replaces, use MEMBER@DIRECTORY',
+  }),
+})
 export const AddBody = Exact({
   id: MemberId,
   peerUrl: Type.String({ description: 'HOST:PORT on which the new member listens for other members' }),
-  directoryId: Type.Optional(Type.String({ description: 'ID of its data directory; default: fetched from peerUrl' })),
+  directoryId: Type.Optional(Type.String({ description: 'ID of its data directory. Default: fetched from peerUrl' })),
 })
 export const ReplaceBody = Exact({
-  peerUrl: Type.Optional(Type.String({ description: "HOST:PORT of the replacement; default: the member's address" })),
+  peerUrl: Type.Optional(Type.String({ description: "HOST:PORT of the replacement. Default: the member's address" })),
 })
-export const TransferLeadershipBody = Exact({ to: MemberId })
+export const TransferLeadershipBody = Exact({
+  to: Type.String({ description: 'The ID of the voter that becomes the leader' }),
+})
 const Etcd = Type.Object(
   {
     prefix: Type.String({ description: 'Key prefix of the cluster' }),
@@ -375,12 +386,19 @@ export const Downtime = Type.Object(
     minMs: Ms('At least this long'),
     maxMs: Ms('At most this long: the time from the previous log entry to the election'),
   },
-  { description: 'How long the cluster did not serve before an election. Absent if that is unknown' },
+  {
+    description:
+      "How long the cluster did not serve before an election, by the leaders' clocks. The two bounds are " +
+      'within 0.5 s if a lease was held, and otherwise within about a minute. Absent if it is unknown',
+  },
 )
 const Recovery = Type.Object(
   {
     cause: OpenEnum<RecoveryCause>(
-      'failover (a standby was promoted), move (to another PostgreSQL), loss (recover postgres --accept-loss), restore (from a backup or one directory), or a cause that a later version adds',
+      '`failover`: PostgreSQL promoted a standby. `move`: the schema moved to another PostgreSQL, as in a ' +
+        'major upgrade. `loss`: an operator ran `recover postgres --accept-loss`. `restore`: the cluster was ' +
+        'rebuilt from a backup or from one data directory. After the last two, some writes may be lost. Later ' +
+        'versions may add causes',
     ),
     restoredEntries: Count('Log entries that the database lacked, and that members put back'),
   },
@@ -507,7 +525,9 @@ export const LimitState = Type.Object({
   windowMs: Type.Number({ description: "Time that a rate's empty bucket takes to fill, or the length of the window" }),
   remaining: Count('Whole tokens left'),
   resetMs: Ms("Time until a rate's bucket is full again, or until an allowance's window ends"),
-  exhausted: Type.Boolean({ description: 'Whether it has too few tokens for the denied take; in a read, none' }),
+  exhausted: Type.Boolean({
+    description: 'In a denial, whether it has too few tokens for the take. In a read, whether it has none',
+  }),
   used: Type.Optional(Unset(Count('Allowances only: tokens used in this window, which can exceed limit'))),
   resetAtMs: Type.Optional(Unset(Ms('Allowances only: Unix time at which the window ends'))),
 })
@@ -531,7 +551,12 @@ export const Problem = Type.Object(
     detail: Type.String({ description: 'Explanation for humans; programs should use code' }),
     retryable: Type.Boolean({ description: 'Whether the same request may succeed later' }),
     executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
-    retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
+    retryAfterMs: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        description: 'How long to wait before retrying. The header Retry-After has it in seconds',
+      }),
+    ),
     requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
     unreadyCause: UnreadyCause,
     etcdProblem: Only('NO_QUORUM', Type.String(), 'what is wrong with etcd, if the caller may see it'),
@@ -611,14 +636,23 @@ const Header = (description: string) => Type.Optional(Type.String({ description 
 
 /** Headers that any operation accepts. */
 export const Headers = Type.Object({
-  'leasehold-client': Header("The principal while authentication is disabled; default: the client's IP address"),
-  'leasehold-cluster-id': Header(
-    'The expected clusterId; in another cluster, lease, job, pool, quota and history routes fail with WRONG_CLUSTER. ' +
-      'Takes and their cancels, settles, resets, grants of tokens and subscriptions ignore it',
+  'leasehold-client': Header(
+    "The principal, while authentication is disabled. Without it, the principal is the client's IP " +
+      'address, which can change between retries',
   ),
-  'leasehold-remaining-ms': Header('Reject the request unless it starts within this time; default and cap: 10000'),
+  'leasehold-cluster-id': Header(
+    'The clusterId that you expect. In another cluster, the routes of leases, jobs, pools, quotas and the ' +
+      'history fail with 421 WRONG_CLUSTER. Takes and their cancels, settles, resets, grants of tokens and ' +
+      'subscriptions ignore it',
+  ),
+  'leasehold-remaining-ms': Header(
+    'Your deadline: the member rejects the request if it cannot start within this time. The default and ' +
+      'the maximum are 10000',
+  ),
   'leasehold-attempt': Header('Attempt number, starting at 1; under overload, retries are served first'),
-  'leasehold-criticality': Header('critical, default or sheddable; under overload, sheddable is rejected first'),
+  'leasehold-criticality': Header(
+    '`critical`, `default` or `sheddable`. Under overload, `sheddable` requests are rejected first',
+  ),
 })
 export const IdempotentHeaders = Type.Object({
   ...Headers.properties,
@@ -627,23 +661,39 @@ export const IdempotentHeaders = Type.Object({
 export const CancelHeaders = Type.Object({
   ...IdempotentHeaders.properties,
   'leasehold-sequence': Header(
-    'ID:NUMBER:LOWEST. Identifies an acquire in place of Idempotency-Key, and acknowledges those of this ID below LOWEST',
+    '`ID:NUMBER:LOWEST`, which identifies an acquire in place of an Idempotency-Key. It also acknowledges ' +
+      'the requests of this ID below LOWEST',
   ),
 })
 export const AcquireHeaders = Type.Object({
   ...CancelHeaders.properties,
   'leasehold-poll-ms': Header(
-    'While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key or a Leasehold-Sequence',
+    'Wait by polling, to detect a stalled member. A queued request returns 409 STILL_WAITING after this ' +
+      'time, such as 1000. Repeat it within 1 s, or it counts as closed. If no response comes, repeat it on ' +
+      'another member. It needs an Idempotency-Key or a Leasehold-Sequence',
   ),
 })
 export const TakeHeaders = Type.Object({
   ...IdempotentHeaders.properties,
-  'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
-  'leasehold-caller': Header('With waitMs: who takes turns at a shared quota; default: Leasehold-Client'),
-  'leasehold-waited-ms': Header('With waitMs: how long the take has already waited, which sets its place in the queue'),
-  'leasehold-behind': Header('With waitMs: how many takes wait in the client behind this one, for the waiting counts'),
+  'leasehold-poll-ms': Header(
+    'Wait by polling, as you should behind a proxy. A queued take returns 409 STILL_WAITING after this ' +
+      'time. Repeat it within 1 s, with the remaining wait as waitMs. It needs an Idempotency-Key. Never ' +
+      'keep a take open at two members, because both would charge it',
+  ),
+  'leasehold-caller': Header(
+    'With waitMs: identifies the caller. The callers of a shared quota take turns, so give each process ' +
+      'its own value. Default: the value of Leasehold-Client',
+  ),
+  'leasehold-waited-ms': Header(
+    "With waitMs: the time since the take's first request. Send it with each poll, so that the take keeps " +
+      'its place on any member',
+  ),
+  'leasehold-behind': Header(
+    'With waitMs: how many takes wait in the client behind this one. It affects only the counts of waiting ' + 'takes',
+  ),
   'leasehold-retries-within-ms': Header(
-    'The client repeats a take whose retry time is shorter, so that is not counted as a denial',
+    'States that the client repeats a denied take if its retry time is shorter than this. Such a take is ' +
+      'not counted as denied',
   ),
 })
 

@@ -5,7 +5,9 @@ import { Enum, Exact, Limit, OptionalBackoffCause } from './common.js'
 import { omit, replyProperties, requestProperties, responseProperties, schemaOf } from './declared.js'
 import { withInt32 } from './widths.js'
 
-export const JobSummary = Type.Object(replyProperties(JOB_SUMMARY.fields))
+export const JobSummary = Type.Object(replyProperties(JOB_SUMMARY.fields), {
+  description: 'The recorded outcomes of a job, a leader or a partition group',
+})
 export const Job = Type.Object({
   ...JobSummary.properties,
   slots: schemaOf(JOB_DETAILS.slots),

@@ -11,10 +11,12 @@ import {
   Limit,
   Ms,
   Name,
+  Named,
   Next,
   Nullable,
   OpenEnum,
   Replayed,
+  ResourceName,
   SmallCount,
   Token,
   Ttl,
@@ -26,6 +28,8 @@ const Version = Type.Integer({
   minimum: 1,
   description: 'Increases when the settings or the workers in the map change; with lookback, also on state changes',
 })
+const PoolName = Named('The pool')
+const WorkerId = Named("The worker's ID")
 const Tenant = schemaOf(POOL_OPS.shardGet.fields.tenant)
 
 type IntegerSetting = Exclude<keyof typeof POOL_DEFAULTS, 'class' | 'overlapMax'>
@@ -33,7 +37,7 @@ const Setting = (name: IntegerSetting, minimum: number, maximum: number, descrip
   IntegerField(minimum, maximum, POOL_DEFAULTS[name], description)
 
 const spec = {
-  shardSize: Setting('shardSize', 1, LIMITS.shardSizeMax, 'Workers per tenant'),
+  shardSize: Setting('shardSize', 1, LIMITS.shardSizeMax, 'Workers per tenant. An isolated pool allows at most 8'),
   class: Type.Union([Type.Literal('stateless'), Type.Literal('isolated')], {
     default: POOL_DEFAULTS.class,
     description: 'stateless: shards are computed from the map; isolated: the cluster assigns and stores them',
@@ -42,7 +46,9 @@ const spec = {
     Type.Integer({
       minimum: 0,
       maximum: LIMITS.isolatedShardMax - 1,
-      description: 'Isolated pools only: the most workers that two tenants may share; default: half of shardSize',
+      description:
+        'Isolated pools only: the most workers that two tenants may share. It must be less than shardSize. ' +
+        'Default: half of shardSize, rounded down',
     }),
   ),
   workersMax: Setting('workersMax', 1, LIMITS.poolWorkersMax, 'Maximum number of workers in the map'),
@@ -52,17 +58,22 @@ const spec = {
   replacementsMax: Setting('replacementsMax', 0, LIMITS.shardSizeMax, 'Maximum workers replaced per shard per hour'),
   workerBytesMax: Setting('workerBytesMax', 1, LIMITS.nameBytesMax, 'Maximum length of a worker ID'),
   metaBytesMax: Setting('metaBytesMax', 0, LIMITS.workerMetaBytesMax, "Maximum length of a worker's meta"),
-  sizedTenantsMax: Setting('sizedTenantsMax', 0, LIMITS.sizedTenantsMax, 'Maximum tenants with a stored shard size'),
+  sizedTenantsMax: Setting(
+    'sizedTenantsMax',
+    0,
+    LIMITS.sizedTenantsMax,
+    'Stateless pools only: how many tenants may have a stored shard size',
+  ),
 }
 
 export const PoolBody = Exact(Type.Partial(Type.Object(spec)).properties)
 export const PoolUpdateBody = Exact({ ...updateProperties(spec), ifVersion: IfVersion })
 
-export const PoolSetResponse = Type.Object({ name: Name, version: Version, ...spec, replayed: Replayed })
+export const PoolSetResponse = Type.Object({ name: PoolName, version: Version, ...spec, replayed: Replayed })
 export const PoolDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
 const summary = {
-  name: Name,
+  name: PoolName,
   epoch: Type.Integer({ minimum: 1, description: 'Increases if the pool is deleted and created again' }),
   version: Version,
   ...spec,
@@ -81,7 +92,7 @@ const summary = {
   crashLoop: Type.Boolean({ description: 'True if workers keep crashing after they were restarted' }),
 }
 const CrashedWorker = Type.Object({
-  id: Name,
+  id: WorkerId,
   crashes: Type.Integer({ minimum: 1, description: 'Its crashes since it last went an hour without one' }),
   agoMs: Ms('Time since its last crash'),
   cause: OpenEnum<CrashCause>(
@@ -123,7 +134,7 @@ const History = Type.Object(
   {
     shardSize: Peak('An earlier, larger shardSize; 0 if there was none'),
     spares: Peak('The replacementsMax while a worker was down or forgotten; 0 if none was'),
-    departures: Type.Array(Type.Object({ id: Name, zone: Zone, weight: Weight, untilMs: UntilMs }), {
+    departures: Type.Array(Type.Object({ id: WorkerId, zone: Zone, weight: Weight, untilMs: UntilMs }), {
       description: 'Workers that left, were replaced or changed zone, with their largest weight',
     }),
     sizes: Type.Array(Type.Object({ tenant: Tenant, ...Peak('An earlier, larger size of the tenant').properties })),
@@ -132,14 +143,14 @@ const History = Type.Object(
 )
 
 export const PoolMapResponse = Type.Object({
-  name: Name,
+  name: PoolName,
   epoch: summary.epoch,
   version: Version,
   clusterId: ClusterId,
   clusterMs: Ms('Cluster time at which the worker states were read. The ETag covers every other field'),
   workers: Type.Array(
     Type.Object({
-      id: Name,
+      id: WorkerId,
       zone: Zone,
       weight: Weight,
       state: State,
@@ -156,30 +167,33 @@ export const PoolMapResponse = Type.Object({
   history: History,
 })
 
-export const WorkerParams = Type.Object({ name: Name, worker: Name })
+export const WorkerParams = Type.Object({ name: ResourceName, worker: WorkerId })
 export const WorkerBody = Exact({
   ...requestProperties(omit(WORKER_OPS.workerJoin.fields, 'name', 'worker', 'supersedes')),
   token: Type.Optional(Type.Integer({ ...Token, description: 'Fencing token, to check in; omit it to join' })),
 })
 export const WorkerResponse = Type.Object({
-  pool: Name,
-  worker: Name,
+  pool: PoolName,
+  worker: WorkerId,
   token: Token,
   ttlMs: Ttl,
   remainingMs: Int32(Ms('Time left to check in; count it from the moment you sent the request')),
   replayed: Replayed,
 })
 export const LeaveQuery = Exact({
-  token: Type.Optional(Token),
-  keepPlace: Flag('For a restart: mark the worker down, but keep it in its shards for forgetMs. Needs token'),
-  crashed: Flag('Its work has failed: count a crash, and leave a tombstone. Needs token'),
+  token: Type.Optional({ ...Token, description: "The worker's fencing token" }),
+  keepPlace: Flag('For a restart: the worker is down, and keeps its tenants for forgetMs. It needs `token`'),
+  crashed: Flag(
+    "The worker's work has failed. This counts as a crash, and the worker becomes a tombstone at once. It " +
+      'needs `token`',
+  ),
 })
-export const WorkerCordoned = Type.Object({ pool: Name, worker: Name, cordoned: Cordoned })
+export const WorkerCordoned = Type.Object({ pool: PoolName, worker: WorkerId, cordoned: Cordoned })
 export const WorkerLeft = Type.Object({ left: Type.Literal(true) })
 export const Workers = Type.Object({
   workers: Type.Array(
     Type.Object({
-      id: Name,
+      id: WorkerId,
       zone: Zone,
       weight: Weight,
       state: State,
@@ -193,14 +207,14 @@ export const Workers = Type.Object({
   ),
 })
 
-export const ShardParams = Type.Object({ name: Name, tenant: Tenant })
+export const ShardParams = Type.Object({ name: ResourceName, tenant: Tenant })
 export const ShardQuery = Exact({
   lookback: Flag("Return every worker that the tenant's requests could have gone to within lookbackMs"),
-  size: Type.Optional(Size("Number of workers; default: the tenant's stored size, or else shardSize")),
+  size: Type.Optional(Size("Number of workers. Default: the tenant's stored size, or else shardSize")),
   layer: Type.Optional(Type.String({ description: 'Name of an independent set of shards' })),
 })
 export const SizeBody = Exact({ size: Size("The tenant's own shard size") })
-export const SizeResponse = Type.Object({ pool: Name, tenant: Tenant, size: Nullable(Size('Null once removed')) })
+export const SizeResponse = Type.Object({ pool: PoolName, tenant: Tenant, size: Nullable(Size('Null once removed')) })
 export const Sizes = Type.Object({ sizes: StoredSizes })
 const Flags = Type.Array(Type.Union([Type.Literal('short'), Type.Literal('uneven'), Type.Literal('vacant')]), {
   description: 'short: fewer workers than shardSize; uneven: a zone had too few; vacant: a place has no worker',
@@ -221,7 +235,10 @@ export const Shard = Type.Object({
   meta: Type.Array(Nullable(Meta), { description: "Each worker's meta, in the order of workers" }),
 })
 export const ShardFreed = Type.Object(responseProperties(POOL_OPS.shardFree.reply.fields))
-export const ShardsQuery = Exact({ after: Type.Optional(Tenant), limit: Limit })
+export const ShardsQuery = Exact({
+  after: Type.Optional({ ...Tenant, description: 'Continue after this tenant' }),
+  limit: Limit,
+})
 export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Next })
 
 const Score = Type.Number({ minimum: 0, description: 'Rendezvous hash score for this tenant; the lowest comes first' })
@@ -232,7 +249,7 @@ export const ExplainResponse = Type.Object({
   }),
   deal: Type.Array(
     Type.Object({
-      worker: Name,
+      worker: WorkerId,
       zone: Zone,
       round: Int32(Type.Integer({ minimum: 1, description: 'In each round, every zone supplies one worker' })),
       draw: Score,
@@ -250,8 +267,8 @@ export const ExplainQuery = Exact({ tenant: Tenant })
 export const AFFECTED_MAX = 100
 export const SAMPLE = { default: 2_000, max: 10_000 } as const
 export const BlastRadiusQuery = Exact({
-  workers: Type.Optional(Type.String({ description: 'Comma-separated worker IDs' })),
-  zone: Type.Optional(Zone),
+  workers: Type.Optional(Type.String({ description: 'Include these workers, with commas between their IDs' })),
+  zone: Type.Optional({ ...Zone, description: 'Include every worker of this zone' }),
   tenant: Type.Optional(
     Type.String({
       ...Tenant,

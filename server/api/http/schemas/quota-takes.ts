@@ -10,7 +10,7 @@ import {
   TAKEN,
 } from '@leasehold/protocol'
 import * as Type from 'typebox'
-import { Enum, Exact, IntegerField, Limits, Name, SmallCount } from './common.js'
+import { Enum, Exact, IntegerField, Limits, Named, SmallCount } from './common.js'
 import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 import { Flag, KeyName } from './quota-fields.js'
 import { withInt32 } from './widths.js'
@@ -19,8 +19,22 @@ export const TakeBody = Exact({
   ...requestProperties(omit(TAKE_ITEM, 'quota')),
   upTo: Type.Optional(Flag(false, 'Take as many tokens as are available, up to cost')),
   peek: Type.Optional(Flag(false, 'Report what a take would return, without taking anything')),
-  waitMs: Type.Optional(IntegerField(0, LIMITS.waitMsMax, 0, 'How long to wait in the queue for the tokens')),
-  estimate: Type.Optional(Flag(false, 'Report the tokens as reserved until they are settled')),
+  waitMs: Type.Optional(
+    IntegerField(
+      0,
+      LIMITS.waitMsMax,
+      0,
+      'How long to wait in the queue for the tokens. The take stays open until it is served (200), or is ' +
+        'certain to miss this time (429). Closing the connection leaves the queue. To wait for more than an ' +
+        'hour, repeat the take with a new idempotency key after each 429',
+    ),
+  ),
+  estimate: Type.Optional(
+    Flag(
+      false,
+      'Reserve the tokens with no expiry: they stay charged, and are reported as reserved until they are ' + 'settled',
+    ),
+  ),
   ttlMs: Type.Optional(schemaOf(RESERVATION_TTL_MS)),
   defaultTtl: Type.Optional(schemaOf(TAKE_OPTIONS.defaultTtl)),
   unresolved: Type.Optional(schemaOf(TAKE_OPTIONS.unresolved)),
@@ -66,14 +80,20 @@ export const TakesCanceled = Type.Object({
 const TakenAtMs = (description: string) =>
   Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))
 export const ReceiptItem = Exact({
-  quota: Name,
+  quota: Named('A quota that the take charged'),
   key: KeyName,
-  id: { ...schemaOf(RESERVATION_ID), description: 'Opaque' },
+  id: { ...schemaOf(RESERVATION_ID), description: 'Identifies the charge. Its content is not specified' },
 })
 /** One schema for responses and requests, so that a generated client has one type for both. A copy would lose its name. */
 export const Receipt = Type.Optional(
   Type.Object(
-    { items: Type.Array(ReceiptItem, { minItems: 1, maxItems: LIMITS.takeItemsMax }) },
+    {
+      items: Type.Array(ReceiptItem, {
+        minItems: 1,
+        maxItems: LIMITS.takeItemsMax,
+        description: 'One for each key that was charged',
+      }),
+    },
     {
       additionalProperties: false,
       description: 'All that the settle of a take with a key needs. Send it back unchanged',
@@ -121,13 +141,19 @@ const Used = (description: string) => Type.Integer({ minimum: 0, maximum: LIMITS
 const KeepRates = Type.Optional(Flag(false, 'Settle only the allowances, and leave the rates charged'))
 export const SettleBody = Exact({
   receipt: Receipt,
-  key: Type.Optional(KeyName),
+  key: Type.Optional({
+    ...KeyName,
+    description: 'The rate-limit key. With a receipt, it is needed only if the take charged several keys of this quota',
+  }),
   reserved: Type.Optional(
     Used('Without a receipt: tokens that were taken before the work, or 0 to charge without a take'),
   ),
   actual: Used('Tokens that the work actually cost'),
   takenAtMs: TakenAtMs(
-    "Without a receipt: from the take's response. A quota with allowances needs it unless reserved is 0, and then it dates the charge",
+    "Without a receipt: from the take's response. A quota with allowances needs it if `reserved` is above " +
+      '0. In a charge without a take, it selects the windows of that earlier date, even if the key had no ' +
+      'usage in them. Such a new month starts no earlier than the end of the last month that the quota ' +
+      'dropped',
   ),
   estimate: Type.Optional(Flag(false, "Without a receipt: from the take's response")),
   plan: Type.Optional(Type.String({ description: 'Without a receipt: the plan that the take named' })),

@@ -12,10 +12,11 @@ import {
   Limits,
   ListQuery,
   Ms,
-  Name,
+  Named,
   Next,
   Nullable,
   Replayed,
+  ResourceName,
   SmallCount,
 } from './common.js'
 import { omit, responseProperties, schemaOf, storedProperties, updateProperties } from './declared.js'
@@ -23,6 +24,7 @@ import { Anchor, Flag, KeyName, OwnPlan, PendingPlan, Period, Plan } from './quo
 import { Int32 } from './widths.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
+const QuotaName = Named('The quota')
 const Version = Type.Integer({ minimum: 1, description: "Increases with every change of the quota's settings" })
 const Rate = (description: string) => Type.Number({ minimum: 0, description })
 
@@ -33,7 +35,7 @@ const bandwidth = {
   tokens: Tokens('Tokens added to the bucket per period'),
   perMs: Type.Integer({ minimum: 1, maximum: LIMITS.quotaPerMsMax, description: 'Length of the period' }),
 }
-const burst = Tokens('Bucket capacity; default: the value of tokens')
+const burst = Tokens('Bucket capacity. Default: the value of `tokens`')
 
 const allowance = {
   tokens: Type.Integer({ minimum: 0, maximum: LIMITS.allowanceTokensMax, description: 'Tokens per key and window' }),
@@ -44,7 +46,9 @@ const spec = {
   ...storedProperties<QuotaSettings>(QUOTA_SETTINGS),
   keys: Type.Array(Type.Unsafe<[key: string, quota: string]>(Type.Array(Type.String(), { minItems: 2, maxItems: 2 })), {
     maxItems: LIMITS.quotaKeysMax,
-    description: 'Per-key quotas only: [key, quota] pairs. Each listed key takes from that quota instead',
+    description:
+      'Per-key quotas only: `[key, quota]` pairs. Each listed key takes from that quota instead, and has no ' +
+      'plan, settle or reset',
   }),
 }
 
@@ -59,13 +63,15 @@ const givenLimit = {
     Type.Array(GivenBandwidth, {
       maxItems: LIMITS.quotaBandwidthsMax,
       description:
-        'Rate limits that must all admit a take, each with a different perMs. Required without allowances or a total',
+        'The rates, which must all admit a take. Each has a different perMs. They are required if there are no ' +
+        'allowances and no total, or if some are stored. `[]` removes them',
     }),
   ),
   allowances: Type.Optional(
     Type.Array(Exact(allowance), {
       maxItems: PERIODS.length,
-      description: 'Per-key quotas only: limits in calendar windows. If omitted, the stored ones are kept',
+      description:
+        'Per-key quotas only: limits in calendar windows. If omitted, the stored ones are kept. `[]` removes ' + 'them',
     }),
   ),
 }
@@ -75,7 +81,9 @@ const storedLimit = {
   }),
   allowances: Type.Optional(
     Type.Array(Type.Object(allowance), {
-      description: 'Absent if there are none, but empty in such a plan of a quota that has some',
+      description:
+        'Limits in calendar windows. Absent if there are none. If the quota has some and a plan has none, the ' +
+        'list of that plan is empty',
     }),
   ),
 }
@@ -89,9 +97,10 @@ export const QuotaBody = Exact({
   ...givenLimit,
   timeZone: TimeZone('If omitted, the stored one is kept, which is UTC at first'),
   ...Type.Partial(Type.Object(spec)).properties,
-  plans: Plans(Exact(givenLimit), 'If omitted without If-Match, the stored ones are kept'),
+  plans: Plans(Exact(givenLimit), 'If omitted without If-Match, the stored ones are kept. `{}` removes them'),
   strict: Strict(
-    'Reject the set if it omits the parent that the quota has, or the bandwidths of a limit that has some or of a new plan that would escape them',
+    "Reject omissions that would lift a limit: of the quota's stored `parent`, of stored `bandwidths`, or " +
+      "of a new plan's `bandwidths` if the quota has some",
   ),
 })
 
@@ -105,20 +114,24 @@ const limitUpdate = {
       }),
       {
         description:
-          'Each replaces the rate with the same perMs, or is added. [] states that a new plan has none. Null is rejected',
+          'Each replaces the rate with the same perMs, or is added. `[]` states that a new plan has none. Null is rejected',
       },
     ),
   ),
   allowances: Type.Optional(
     Type.Array(Exact(allowance), {
       description:
-        'Each replaces the allowance with the same period, or is added. [] states that a new plan has none. Null is rejected',
+        'Each replaces the allowance with the same period, or is added. `[]` states that a new plan has none. Null is rejected',
     }),
   ),
   removeBandwidths: Type.Optional(
-    Type.Array(Type.String(), { description: 'The periods of the rates to remove, such as m or 10s' }),
+    Type.Array(Type.String(), { description: 'The periods of the rates to remove, such as `m` or `10s`' }),
   ),
-  removeAllowances: Type.Optional(Type.Array(Period('The period of an allowance to remove'))),
+  removeAllowances: Type.Optional(
+    Type.Array(Period('The period of an allowance to remove'), {
+      description: 'The periods of the allowances to remove',
+    }),
+  ),
 }
 export const PlanUpdate = Exact(limitUpdate)
 export const QuotaUpdateBody = Exact({
@@ -127,7 +140,7 @@ export const QuotaUpdateBody = Exact({
   ...updateProperties(omit(spec, 'keys')),
   keys: Type.Optional(
     Type.Array(Type.Array(Nullable(Type.String()), { minItems: 2, maxItems: 2 }), {
-      description: 'The [key, quota] pairs to change or add. A null quota removes the override',
+      description: 'The `[key, quota]` pairs to change or add. A null quota removes the override',
     }),
   ),
   plans: Type.Optional(
@@ -138,7 +151,7 @@ export const QuotaUpdateBody = Exact({
 })
 
 const storedSpec = {
-  name: Name,
+  name: QuotaName,
   version: Version,
   ...storedLimit,
   timeZone: TimeZone('Absent for UTC'),
@@ -148,7 +161,11 @@ const storedSpec = {
 
 export const KeptSettings = Type.Object(
   { timeZone: storedSpec.timeZone, plans: storedSpec.plans },
-  { description: 'Of a quota that was deleted or is no longer per-key: what a per-key set gets back if it omits them' },
+  {
+    description:
+      'Present if the quota was deleted or is no longer per-key. It gets these settings back if it becomes ' +
+      'per-key again without stating them',
+  },
 )
 
 const Denied = Count('Takes denied in the last 5 minutes, for lack of tokens or by a pause or a block')
@@ -197,7 +214,9 @@ export const QuotaListQuery = Exact({
   order: Type.Optional(
     Enum(
       ['name', 'denied', 'waiting', 'throttled'],
-      'denied lists up to 100 quotas with recent denials, most denied first, with their takes. waiting lists those with waiting takes, longest wait first. throttled lists both, in that order',
+      '`denied` lists up to 100 quotas with recent denials, the most denied first, with their `takes`. ' +
+        '`waiting` lists those with waiting takes, the longest wait first. `throttled` lists both, in that ' +
+        'order. Default: name',
     ),
   ),
 })
@@ -238,9 +257,11 @@ export const QuotaDeleted = Type.Object({
   kept: KeyRecords('What was kept.'),
 })
 
-export const KeyParams = Type.Object({ name: Name, key: KeyName })
+export const KeyParams = Type.Object({ name: ResourceName, key: KeyName })
 export const KeyQuery = Exact({ plan: Type.Optional(Plan) })
-const AtRenewal = Type.Optional(Flag(false, "Make the change at the key's renewal, instead of now"))
+const AtRenewal = Type.Optional(
+  Flag(false, "Make the change at the key's renewal, instead of now. Until then, it is the key's pendingPlan"),
+)
 export const KeyPlanBody = Exact({ plan: Plan, atRenewal: AtRenewal })
 const IfTag = Type.Optional(schemaOf(KEY_TAG))
 export const KeyTagQuery = Exact({ ifTag: IfTag })
@@ -259,11 +280,11 @@ export const Subscribed = Type.Object({
 })
 const amounts = {
   used: Count('Tokens that count toward the allowance'),
-  reserved: Count('The part of used that was taken as an estimate, and has not been settled'),
-  cleared: Count('Tokens that resets have moved out of used'),
-  clearedReserved: Count('The part of cleared that was taken as an estimate, and has not been settled'),
+  reserved: Count('The part of `used` that was taken as an estimate, and has not been settled'),
+  cleared: Count('Tokens that resets have moved out of `used`. The settle of a take from before a reset adjusts this'),
+  clearedReserved: Count('The part of `cleared` that was taken as an estimate, and has not been settled'),
   // Always sent. Making it required would change its type in generated clients.
-  billable: Type.Optional(Count('Tokens to bill: used and cleared, without unsettled estimates')),
+  billable: Type.Optional(Count('Tokens to bill: `used` - `reserved` + `cleared` - clearedReserved')),
 }
 export const KeyUsage = Type.Object({
   key: KeyName,
@@ -277,10 +298,14 @@ export const KeyUsage = Type.Object({
       description: 'For an ended window, the plan of its last take. Otherwise the plan assigned to the key',
     }),
   ),
-  plans: Type.Array(Type.Object({ plan: Nullable(Type.String()), ...amounts }), {
-    description:
-      "The amounts for each plan that takes were made under, most recent last. Null is the quota's own limits",
-  }),
+  plans: Type.Array(
+    Type.Object({ plan: Nullable(Type.String({ description: "Null stands for the quota's own limits" })), ...amounts }),
+    {
+      description:
+        'The amounts for each plan that takes were made under, most recent last. Bill from these, because a ' +
+        'key can change its plan within a window',
+    },
+  ),
 })
 export const KeyState = Type.Object({
   key: KeyName,
@@ -299,7 +324,9 @@ export const KeyState = Type.Object({
   tag: Type.Optional(
     Type.String({
       description:
-        "Send it as ifTag. It changes with the key's plan, pending plan, anchor, grants and longest window, and with the quota's version",
+        "Send it as ifTag to make a change conditional. It changes with the key's plan, pending plan, anchor " +
+        "and granted tokens. It also changes when the key's longest window ends, and with the quota's version. " +
+        'Takes do not change it',
     }),
   ),
 })
@@ -313,12 +340,14 @@ export const GrantBody = Exact({
     maximum: LIMITS.allowanceTokensMax,
     description: 'Extra tokens until the current window ends. A negative number takes granted tokens back',
   }),
-  per: Type.Optional(Nullable(Period('The allowance that gets them; default: all'))),
+  per: Type.Optional(Nullable(Period('The allowance that gets them. Default: every allowance'))),
   plan: ShownPlan,
 })
 
 export const ResetQuery = Exact({
-  only: Type.Optional(Enum(['rates', ...PERIODS], 'Reset only the rates, or the usage of one period; default: all')),
+  only: Type.Optional(
+    Enum(['rates', ...PERIODS], 'Reset only the rates, or the usage of one period. Default: all rates and periods'),
+  ),
   ifTag: IfTag,
 })
 
@@ -329,7 +358,7 @@ export const DurationBody = Exact({
     description: 'How long to reject takes. A longer pause or block that is in effect is kept',
   }),
 })
-export const Paused = Type.Object({ name: Name, pausedMs: PausedMs, replayed: Replayed })
+export const Paused = Type.Object({ name: QuotaName, pausedMs: PausedMs, replayed: Replayed })
 export const Blocked = Type.Object({ key: KeyName, blockedMs: BlockedMs, replayed: Replayed })
 export const BlocksQuery = Exact({
   after: Type.Optional(Type.String({ description: 'Start after this key; pass `next` from the previous page' })),
@@ -382,7 +411,9 @@ export const TopQuery = Exact({
   order: Type.Optional(
     Enum(
       ['requested', 'denied', 'waiting', 'throttled'],
-      'By ratePerS (the default); only keys with recent denials, most denied first; only keys with waiting takes, longest wait first; or only keys that the total throttles, by ratePerS',
+      '`requested` sorts by ratePerS. `denied` lists keys with recent denials, the most denied first. ' +
+        '`waiting` lists keys with waiting takes, the longest wait first. `throttled` lists keys that the ' +
+        'total throttles, by ratePerS. Default: requested',
     ),
   ),
   key: Type.Optional(Type.String({ description: 'List only this key, however busy it is' })),
@@ -420,7 +451,9 @@ export const Top = Type.Object({
         Type.Object(
           {
             limits: Type.Array(Type.String(), {
-              description: 'Those that had too few tokens, such as 1h, month or total',
+              description:
+                'Those that had too few tokens, such as `1h`, `month` or `total`. A take that gave up waiting may name ' +
+                'none',
             }),
             cost: Count('The tokens that the take needed'),
           },
@@ -430,7 +463,7 @@ export const Top = Type.Object({
       blockedMs: Type.Optional(BlockedMs),
     }),
   ),
-  totalPerS: Rate('Tokens requested per second by all keys together'),
+  totalPerS: Rate('Tokens requested per second by all keys together, whether admitted or not'),
   total: Type.Optional(TotalUse),
   takes: TakeCounts,
   waiting: Type.Optional(WaitingTakes),
