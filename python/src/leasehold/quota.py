@@ -523,9 +523,10 @@ class Quota:
         """Assigns one of the quota's plans to a key, which overrides the plan that a take names. None removes it.
 
         Args:
-            at_renewal: The change waits for [the key's renewal](protocol/spec/quotas.md#changing-a-plan-at-renewal),
-                and the call returns a `PlanChange` instead of None. To undo it, pass the key's current plan with
-                `at_renewal`. A change that applies now also removes it.
+            at_renewal: The change waits for
+                [the key's renewal](protocol/spec/allowances.md#changing-a-plan-at-renewal), and the call returns a
+                `PlanChange` instead of None. To undo it, pass the key's current plan with `at_renewal`. A change that
+                applies now also removes it.
         """
         return run(self._quota.set_plan(key, plan, at_renewal=at_renewal))
 
