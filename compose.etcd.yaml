@@ -9,7 +9,7 @@
 # Without those two variables, empty volumes never form a second cluster, which would grant the first one's leases again.
 #
 # Production adds separate hosts, TLS and authentication for etcd, your own certificates, backups and alerts.
-# docs/operations/move-to-etcd.md has those steps, and docs/reference/install.md the ones for a lost volume.
+# docs/appendix/etcd-setup.md has those steps, and docs/reference/install.md the ones for a lost volume.
 name: leasehold-etcd
 
 # 2 GiB. Leasehold stops writing before etcd reaches its quota, so both need the same number.

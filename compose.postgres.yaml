@@ -9,7 +9,7 @@
 # Without that variable, empty volumes never form a second cluster, which would grant the first one's leases again.
 #
 # Production adds separate hosts, TLS and an ordinary role for PostgreSQL, your own certificates, backups and alerts.
-# docs/appendix/postgres.md has those steps.
+# docs/run/containers.md has those steps.
 name: leasehold-postgres
 
 x-password: &password ${POSTGRES_PASSWORD:-leasehold}

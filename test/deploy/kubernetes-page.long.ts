@@ -56,14 +56,13 @@ t.test(
   async (t) => {
     const block = (part: string): string => snippet(part, 0, PAGE)
     const values = { ...parse(block('adminKeySecret')), ...parse(block('mode: postgres')) }
-    const flags = ['--set', /--set (persistence\S+)/.exec(block('-f values.yaml -f postgres.yaml'))![1]!]
-    const { spec } = objectOf(await render(values, { flags }), 'StatefulSet')
+    const { spec } = objectOf(await render(values), 'StatefulSet')
     t.same([spec.replicas, spec.volumeClaimTemplates], [2, undefined], 'two members without volumes')
     const namesIn = (text: string, pattern: RegExp): string[] =>
       [...text.matchAll(pattern)].map(([, name]) => name!).sort()
     t.same(
       namesIn(JSON.stringify(spec.template.spec.volumes), /"secretName":"([^"]+)"/g),
-      namesIn(block('openssl req') + block('postgres.secret'), /create secret generic (\S+)/g),
+      namesIn(block('openssl req') + block('password=postgres.secret'), /create secret generic (\S+)/g),
     )
   },
 )

@@ -22,17 +22,19 @@ import { StatusReporter } from './status-reporter.js'
 
 const ROOT = join(CHART, '..', '..', '..')
 const MANUAL = readFileSync(join(ROOT, 'docs/run/kubernetes.md'), 'utf8')
-const sectionOf = (heading: string): string => new RegExp(`^## ${heading}$.*?(?=^## )`, 'ms').exec(MANUAL)![0]
+const APPENDIX = readFileSync(join(ROOT, 'docs/appendix/kubernetes.md'), 'utf8')
+const sectionOf = (page: string, heading: string): string =>
+  new RegExp(`^## ${heading}$.*?(?=^## )`, 'ms').exec(page)![0]
 /** The sections that do not continue from the page's install. `moved` has the resulting replicas and flags. */
 const MOVES = {
   postgres: {
-    section: sectionOf('Install on PostgreSQL') + sectionOf('Move to PostgreSQL'),
+    section: sectionOf(APPENDIX, 'Move to PostgreSQL'),
     address: 'postgres.url=postgres://a/b',
     place: 'postgres.schema',
     moved: [2, /--postgres-schema=leasehold --postgres-password-file=/],
   },
   etcd: {
-    section: sectionOf('Move to etcd'),
+    section: sectionOf(APPENDIX, 'Move to etcd'),
     address: 'etcd.endpoints={http://a:1}',
     place: 'etcd.prefix',
     moved: [3, /--etcd-prefix=\/leasehold\/prod\//],
@@ -502,8 +504,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     t.test(`one server moves to ${mode}`, { timeout }, (t) => checkMove(t, mode)),
   )
   await t.test("the manual's commands install one server", { timeout }, async (t) => {
-    const others = ['Install on PostgreSQL', 'Move to PostgreSQL', 'Move to etcd'].map(sectionOf)
-    await follow(others.reduce((page, section) => page.replace(section, ''), MANUAL))
+    await follow(MANUAL.replace(sectionOf(MANUAL, 'Install on PostgreSQL'), ''))
     t.equal((await list('leasehold', 'pods', 'member')).length, 1, 'the server is admitted')
     const raft = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=raft']
     await t.rejects(plane.helm(raft), /installed with mode single: back it up/, 'an upgrade cannot change the mode')

@@ -1,4 +1,4 @@
-/** The table of memory budgets in deploy.md. */
+/** The table of memory budgets in docs/appendix/hosts.md. */
 import { LIMITS } from '@leasehold/protocol'
 import { HTTP_LIMITS } from '#server/api/http/limits.js'
 import { CLIENT_BYTES as B, ClientMemory, type MemoryUse, USE } from '#server/api/intake/client-memory.js'

@@ -95,7 +95,7 @@ export async function generatePages(): Promise<Page[]> {
     'http.md': httpRegions(await loadDocument()),
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
-    '../operations/deploy.md': { budgets: budgetTable() },
+    '../appendix/hosts.md': { budgets: budgetTable() },
     '../../test/system/conformance/README.md': coverageRegions(),
   }
   const reference = Object.entries(pages).map(([file, regions]) => {

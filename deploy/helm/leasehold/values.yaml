@@ -1,7 +1,7 @@
 # Settings of the Leasehold chart. docs/run/kubernetes.md explains how to install it.
 
 # Required. single: one server, whose restart is an outage. postgres or etcd: a cluster that keeps its log in a store that you
-# operate. raft: a cluster on built-in Raft, for trials. docs/operations/deploy.md#choose-an-engine says which suits production.
+# operate. raft: a cluster on built-in Raft, for trials. docs/appendix/hosts.md#choose-an-engine says which suits production.
 mode: ""
 # Number of members: 1 for single, 1 to 9 for postgres and etcd, and 3, 5 or 7 for raft.
 # The default is 1 for single, 2 for postgres, and otherwise 3.
@@ -86,7 +86,7 @@ networkPolicy:
   # For port 7422.
   gateways: []
 
-# Only for mode postgres. docs/appendix/postgres.md shows how to set up the database.
+# Only for mode postgres. docs/run/kubernetes.md shows how to set up the database.
 postgres:
   # Required. The primary, without a password, such as postgres://leasehold@db.example.com/leasehold.
   url: ""
@@ -109,12 +109,12 @@ postgres:
   # Its zone, if it runs outside Kubernetes.
   primaryZone: ""
   # Move a release of mode single to PostgreSQL, as the same cluster. Set it with mode postgres and replicas 1 for one upgrade.
-  # See docs/run/kubernetes.md#move-to-postgresql.
+  # See docs/appendix/kubernetes.md#move-to-postgresql.
   import: false
 
 # Only for mode etcd.
 etcd:
-  # Required. Client URLs. docs/operations/move-to-etcd.md shows how to set up TLS and a user.
+  # Required. Client URLs. docs/appendix/etcd-setup.md shows how to set up TLS and a user.
   endpoints: []
   # The default is /leasehold/NAMESPACE/NAME/, so that releases can share an etcd.
   prefix: ""
@@ -130,7 +130,7 @@ etcd:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false
   # Move a release of mode single to etcd, as the same cluster. Set it with mode etcd and replicas 1 for one upgrade.
-  # See docs/run/kubernetes.md#move-to-etcd.
+  # See docs/appendix/kubernetes.md#move-to-etcd.
   import: false
 
 # Whether empty volumes may start a new cluster: auto or never. The default is auto until the first member is ready, and

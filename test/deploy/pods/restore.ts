@@ -9,9 +9,10 @@ import type { PodCluster } from './cluster.js'
 import { claimPath } from './volumes.js'
 
 const PAGE = readFileSync(join(ROOT, 'docs/run/kubernetes.md'), 'utf8')
+const APPENDIX = readFileSync(join(ROOT, 'docs/appendix/kubernetes.md'), 'utf8')
 
 /** The arguments of the manual's `etcdctl` commands, which retire the old prefix and grant the new one. */
-export const ETCD_STEPS = [...PAGE.matchAll(/^etcdctl (.*)/gm)].map(([, args]) => args!.split(' '))
+export const ETCD_STEPS = [...APPENDIX.matchAll(/^etcdctl (.*)/gm)].map(([, args]) => args!.split(' '))
 
 /** The runner has no `kubectl exec`, so the step's command replaces its pod's `sleep`. */
 async function runStep(cluster: PodCluster, step: 'verify' | 'restore'): Promise<void> {

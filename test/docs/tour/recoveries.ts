@@ -5,13 +5,13 @@
  */
 import type { Test } from '#tap'
 import { waitFor } from '../../support/until.js'
-import { stepsBefore } from './pages.js'
 import { commandsUnder, Rehearsal, stepsUnder } from './rehearsal.js'
 import { missingProgram } from './walk.js'
 
-const ETCD_PAGE = 'docs/appendix/etcd.md'
-const PRODUCTION_PAGE = 'docs/operations/move-to-etcd.md'
-const RAFT_PAGE = 'docs/run/backups.md'
+const ETCD_PAGE = 'docs/appendix/etcd-setup.md'
+const RAFT_PAGE = 'docs/appendix/recovery.md'
+/** The sections that end with three members on etcd, and a backup. */
+const ETCD_SETUP = ['Create certificates', 'Start a server', 'Start etcd', 'Move the server', 'Check the cluster']
 const FIRST = '127.0.0.1:7420'
 const PEERS = 'n1=127.0.0.1:7421,n2=127.0.0.1:7423,n3=127.0.0.1:7425'
 
@@ -62,9 +62,11 @@ const retiringAgain: Edit = (commands) => [
 ]
 const impatiently = replacing(/recover etcd/, (command) => [`${command} --wait 2s`])
 
+const etcdSetupSteps = () => ETCD_SETUP.flatMap((heading) => stepsUnder(ETCD_PAGE, heading))
+
 const ON_ETCD = {
   async setUp(rehearsal: Rehearsal): Promise<void> {
-    await rehearsal.follow(stepsBefore(ETCD_PAGE))
+    await rehearsal.follow(etcdSetupSteps())
     await rehearsal.run(`pid=$(cat n2/owner) && kill -STOP $pid && mkdir forgotten &&
       cp -r n2 *.crt *.key leasehold.env forgotten && rm forgotten/n2/owner && kill -CONT $pid`)
   },
@@ -80,7 +82,7 @@ const RETIRING: Recovery['cases'] = {
 
 export const RESTORE_ON_ETCD: Recovery = {
   ...ON_ETCD,
-  page: PRODUCTION_PAGE,
+  page: ETCD_PAGE,
   heading: 'Restore a backup',
   keepsId: false,
   cases: {
@@ -152,13 +154,13 @@ export const MOVE_ETCD: Recovery = {
 
 export const RESTORE_ON_RAFT: Recovery = {
   page: RAFT_PAGE,
-  heading: 'Restore a backup',
+  heading: 'Restore on Raft',
   keepsId: false,
   async setUp(rehearsal: Rehearsal): Promise<void> {
     await rehearsal.run(
       "leasehold dev > dev.log 2>&1 &\nuntil grep -qs 'all members serve' dev.log; do sleep 0.2; done",
     )
-    await rehearsal.follow(stepsUnder(RAFT_PAGE, 'Back up'))
+    await rehearsal.follow(stepsUnder(RAFT_PAGE, 'Set up a practice cluster'))
   },
   oldMembers: [
     `leasehold serve --name n2 --data $(ls -d */n2) --listen 127.0.0.1:7422 --cluster ${PEERS} > n2.log &`,
@@ -214,7 +216,7 @@ async function check(t: Test, recovery: Recovery, [outcome, edit, ...cleanUp]: C
 /** Registers a test for each of the named cases, by default for all. */
 export function rehearse(t: Test, recovery: Recovery, titles: readonly string[] = Object.keys(recovery.cases)): void {
   const { page, heading, cases } = recovery
-  const skip = missingProgram([...stepsUnder(page, heading), ...(page === RAFT_PAGE ? [] : stepsBefore(ETCD_PAGE))])
+  const skip = missingProgram([...stepsUnder(page, heading), ...(page === RAFT_PAGE ? [] : etcdSetupSteps())])
   for (const title of titles)
     void t.test(`${page}, "${heading}": ${title}`, { skip, timeout: 600_000 }, (t) => check(t, recovery, cases[title]!))
 }

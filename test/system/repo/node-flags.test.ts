@@ -18,5 +18,5 @@ t.test('the container', async (t) => {
 })
 
 t.test('the operations manual', async (t) => {
-  t.match(read('docs/operations/deploy.md'), containing(`\`${NODE_FLAGS.join(' ')}\``))
+  t.match(read('docs/appendix/hosts.md'), containing(`\`${NODE_FLAGS.join(' ')}\``))
 })

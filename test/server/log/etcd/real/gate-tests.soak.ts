@@ -19,5 +19,5 @@ t.test('every soak file in this folder uses the pinned etcd', async (t) => {
     t.equal(/^import .*/m.exec(readFileSync(file, 'utf8'))?.[0], "import './pinned-etcd.js'", file)
 })
 
-walkAll(['docs/appendix/etcd.md', 'docs/operations/move-to-etcd.md'])
+walkAll(['docs/appendix/etcd-setup.md'])
 for (const file of select(ALL, [FOLDER, ...ELSEWHERE], ['long'])) await import(pathToFileURL(compiled(file)).href)

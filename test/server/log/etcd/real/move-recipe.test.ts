@@ -14,7 +14,7 @@ const OLD_ETCDCTL = 'etcdctl() { :; }'
 const NEW_ETCDCTL = 'etcdctl() { [ "$2" != restore ]; }'
 
 t.test('"Move etcd" stops the members only if its tools can restore a snapshot', async (t) => {
-  const { text } = stepsUnder('docs/appendix/etcd.md', 'Move etcd')[0]!
+  const { text } = stepsUnder('docs/appendix/etcd-setup.md', 'Move etcd')[0]!
   const paste = (...tools: string[]) => {
     const { status, stdout } = spawnSync('bash', ['-c', [SHELL, ...tools, text].join('\n')], { encoding: 'utf8' })
     return { failed: status !== 0, stdout }
@@ -29,7 +29,7 @@ t.test('"Move etcd" stops the members only if its tools can restore a snapshot',
 })
 
 t.test('"Move etcd" deletes the old prefix only if the new etcd has its whole log', async (t) => {
-  const steps = stepsUnder('docs/appendix/etcd.md', 'Move etcd').slice(2, 4)
+  const steps = stepsUnder('docs/appendix/etcd-setup.md', 'Move etcd').slice(2, 4)
   const etcdctl = 'etcdctl() { case $1 in get) echo $ETCDCTL_ENDPOINTS;; del) echo deleted;; esac; }'
   const paste = (ends: string) => {
     const script = [SHELL, etcdctl, ends, ...steps.map(({ text }) => text)].join('\n')
