@@ -220,8 +220,9 @@ export class Client extends LeaseClient {
   }
 
   /**
-   * Deletes the records of a job, a leader or a partition group that no longer runs. That never changes who may run. If it
-   * runs again, it gets a new record. It also removes a schedule, which its running workers create again. It needs `lease:operate`.
+   * Deletes the records of a job, a leader or a partition group that no longer runs. That never changes who may run.
+   * Until the last run's `atLeast` ends, callers of `runOnce()` may then throw `LeaseHeldError`. If it runs again, it
+   * gets a new record. It also removes a schedule, which its running workers create again. It needs `lease:operate`.
    *
    * @returns False if there was nothing to delete, also if an attempt whose reply was lost had deleted it.
    * @example
@@ -262,8 +263,9 @@ export class Client extends LeaseClient {
   }
 
   /**
-   * Requests one run of a schedule, also while it is paused: for the first of its `failedSpans`, or else the due time that is
-   * waiting, or else the current time, with `isManual`. It does not wait for a worker to start it. It needs `lease:operate`.
+   * Requests one run of a schedule, also while it is paused. If the schedule has `failedSpans`, the run repeats the
+   * first of them. Otherwise it is for the due time that is waiting. If there is none, it is for the current time, and
+   * has `isManual`. It does not wait for a worker to start it. It needs `lease:operate`.
    *
    * @throws {@link LeaseholdError} `JOB_NOT_FOUND` if the name has no schedule.
    * @example
@@ -481,8 +483,8 @@ export class Client extends LeaseClient {
   }
 
   /**
-   * Pins a key to one of the quota's `plans`, which then overrides the plan that a take names. Null removes the pin.
-   * Null or another plan also removes the key's pending plan.
+   * Assigns one of the quota's `plans` to a key. That plan then overrides the one that a take names. Null removes the
+   * assignment. Null or another plan also removes the key's pending plan.
    *
    * With `atRenewal`, the change is pending until the key's allowance renews, and the result is a {@link KeyPlanResult}.
    *
@@ -601,6 +603,7 @@ export class Client extends LeaseClient {
 
   /**
    * Changes only the fields that `update` names, like {@link Client.updateQuota}. It needs `pool:read` and `pool:set`.
+   * It can time out while workers keep joining or leaving.
    *
    * @returns The pool's version.
    * @throws {@link LeaseholdError} `POOL_NOT_FOUND`, `POOL_CONFLICT`, or `VERSION_CHANGED` if `ifVersion` does not match.

@@ -62,6 +62,7 @@ export interface ErrorDetails {
  * ```
  */
 export class LeaseholdError extends Error {
+  /** The name of the error's class. */
   override readonly name: string = 'LeaseholdError'
   /** Identifies the error. Unlike the message, it is stable across versions. */
   readonly code: ErrorCode
@@ -206,7 +207,9 @@ export class JobFailedError extends LeaseholdError {
 export interface LostCorrection {
   /** `cancel` is that of a take whose caller got no admission. */
   readonly kind: 'settle' | 'refund' | 'cancel'
+  /** The name of the quota. */
   readonly quota: string
+  /** The rate-limit key. */
   readonly key: string
   /** The actual cost of a settle, the tokens to refund, or the cost of the canceled take. */
   readonly tokens: number

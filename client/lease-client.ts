@@ -186,11 +186,21 @@ export class LeaseClient implements AsyncDisposable {
    *
    * During an outage the call keeps trying, for up to 5 minutes: see {@link RunOnceOptions.timeout}.
    *
-   * The cluster records each run's outcome, which `leasehold jobs` and the console show. A failed run is repeated only with
-   * `attempts`. The call returns only if it ran the work, or another caller is running it or has succeeded.
+   * The cluster records each run's outcome, which `leasehold jobs` and the console show. A failed run is repeated only
+   * with `attempts`. What the call does depends on what it finds:
    *
-   * @throws {@link JobFailedError} `JOB_FAILED` if the job has failed in another caller, and this one does not repeat it.
-   * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is held, but the cluster knows of no run, as under a plain lock.
+   * - A free lease, or its turn for an attempt: it runs the work, and returns `{ ran: true, value }` or throws the
+   *   work's error.
+   * - Another caller's run or success: it returns `{ ran: false }`. With `attempts`, it first waits for the run's
+   *   result.
+   * - A run that is still going when `wait` ends: it returns `{ ran: false, running: true }`.
+   * - The attempts of an earlier period, after their `atLeast`: with `attempts`, it waits until they have ended, and
+   *   then has its own.
+   *
+   * @throws {@link JobFailedError} `JOB_FAILED` if the job has failed in another caller, and this one does not repeat
+   * it. Also if `wait` ends during the backoff between two attempts.
+   * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is held, but the cluster knows of no run, as under a plain
+   * lock or in a lock-delay.
    * @throws {@link LeaseLostError} `LEASE_LOST` as in {@link LeaseClient.withLease}.
    * @example
    * ```ts
@@ -338,7 +348,9 @@ export class LeaseClient implements AsyncDisposable {
    * Fails pending calls with `CLOSED`, cancels queued acquires, and disconnects. Waits at most 1 s. A second call
    * joins the first, and its options are ignored. Work under a lease must not await this call, which may wait for it.
    *
-   * While settles, refunds or cancels of takes can still change a bill, it waits for them until 25 s after this call.
+   * The client sends settles, refunds, and the cancels of up to 10,000 abandoned takes in the background. They can
+   * change a bill, so `close()` waits for them until 25 s after its call. A process with nothing else to do waits as
+   * long. Neither waits for a quota that is known to have only rates.
    *
    * By default, running work keeps its lease: it is still renewed, and releases with its outcome. The connection closes after
    * that, and this call does not wait for it. Other leases may still be in use, so they are left to expire.
@@ -346,12 +358,20 @@ export class LeaseClient implements AsyncDisposable {
    * With `release: true`, every lease ends locally at once, and is released as soon as the work under it has stopped. That
    * waits at most 2 s. A lease whose work has not stopped by then is left to expire.
    *
-   * With `drain`, it shuts a service down. `lead()`, `partitions()` and `serve()` stop and resolve, `runOnce()` skips its
-   * job, and a schedule starts no further run. Other work runs on, and can still use the client. Once no work, lease or call is left and `waitFor` has
-   * settled, or after `drain`, it closes as with `release: true`.
+   * With `drain`, it shuts a service down in these steps:
+   *
+   * - `lead()`, `partitions()` and `serve()` abort their round's signal, wait for the round, and resolve. A new
+   *   `runOnce()` throws `CLOSED`, schedules start no further run, and `draining` is true.
+   * - Other work runs on, and can still use the client. Each lease is freed when its work has ended.
+   * - The drain ends once nothing is left: no work, held lease, call, background settle, refund or cancel, or `waitFor`
+   *   promise. It also ends after `drain`. Watches and unlimited waits do not delay it.
+   * - The client closes as with `release: true`, and `closed` is true.
+   *
+   * Hung work keeps the process alive. To exit anyway, call `process.exit()` once `close()` has ended.
    *
    * @throws {@link LeaseholdError} `INVALID_ARGUMENT`, at once, if an option is invalid.
-   * @throws `BillingLostError` `BILLING_LOST` if it gives up on such corrections, after it has closed.
+   * @throws `BillingLostError` `BILLING_LOST` if it gives up on a settle, a refund or a cancel. The client is closed
+   * all the same.
    * @example
    * ```ts
    * process.on('SIGTERM', () => client.close({ drain: '25s' }))

@@ -8,12 +8,12 @@ import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protoco
 /** Options of `createClient()` and `createLeaseClient()`. */
 export interface CreateClientOptions extends Omit<ClientOptions, 'endpoints'> {
   /**
-   * The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'` or `'https://example.com/leasehold'`.
+   * The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'` or, behind a proxy,
+   * `'https://example.com/leasehold'`. The client does not follow redirects.
    *
-   * Without this option, the client reads the CLI's environment variables for the options that are not given:
-   * `LEASEHOLD_URL`, `LEASEHOLD_CLIENT`, `LEASEHOLD_CREDENTIAL_FILE` or else `LEASEHOLD_CREDENTIAL`, `LEASEHOLD_CA`,
-   * `LEASEHOLD_CERT`, `LEASEHOLD_CERT_KEY` and `LEASEHOLD_TLS_SERVER_NAME`. With it, the client reads none of them.
-   * An explicit `undefined` requires `LEASEHOLD_URL`.
+   * Without this option, the client reads `LEASEHOLD_URL`, `LEASEHOLD_CREDENTIAL` and the CLI's other environment
+   * variables for the options that are not given. With it, the client reads none of them, so that a credential never
+   * goes to another cluster. An explicit `undefined` throws if `LEASEHOLD_URL` is not set.
    * @defaultValue the comma-separated `LEASEHOLD_URL`, or else `['http://127.0.0.1:7420']`
    */
   readonly endpoints?: readonly string[] | undefined
@@ -51,8 +51,8 @@ export interface ClientOptions {
    */
   readonly credentialFile?: string | undefined
   /**
-   * The fraction subtracted from every grant's validity to allow for clock rate differences. At least 0.015, and below
-   * 0.5. The default covers a clock that chrony slews at its default rate.
+   * The fraction subtracted from every grant's validity to allow for clock rate differences (protocol/spec/time.md). At
+   * least 0.015, and below 0.5. The default covers a clock that chrony slews at its default rate.
    * @defaultValue `0.1`
    */
   readonly drift?: number | undefined
@@ -69,8 +69,8 @@ export interface ClientOptions {
    */
   readonly attemptTimeout?: Duration | undefined
   /**
-   * The retry budget and backoff. With `false`, a request fails on its first rejection. Renewals, releases and queued
-   * acquires are still retried.
+   * The retry budget and backoff (protocol/spec/overload.md). With `false`, a request fails on its first rejection.
+   * Renewals, releases and queued acquires are still retried.
    */
   readonly retries?: RetryOptions | false | undefined
   /**
@@ -85,9 +85,10 @@ export interface ClientOptions {
    */
   readonly cache?: boolean | undefined
   /**
-   * Whether a client that keeps acquiring leases or taking from keys moves to the leader, if the leader's advertised
-   * address is among `endpoints`. That saves each request a round trip between members. The client stays where it is
-   * if it uses shared quotas, pools or watches, has a queued request, or was recently rejected as `OVERLOADED`.
+   * Whether a client that keeps acquiring leases or taking from keys moves to the leader. That saves each request a
+   * round trip between members. It needs the leader's `--advertise` URL among the `endpoints`. The client stays on its
+   * member if it uses shared quotas, pools or watches, or has a queued request. It also stays if the leader is slower
+   * to reach, or if a request was recently rejected as `OVERLOADED`.
    * @defaultValue `true`
    */
   readonly preferLeader?: boolean | undefined
@@ -143,7 +144,10 @@ export interface RetryOptions {
   readonly pauseMax?: Duration | undefined
 }
 
-/** Options of every method that waits for the cluster. */
+/**
+ * Options of every method that waits for the cluster. A lease's `ensure()` and `renew()`, and `watch()`, accept only
+ * `signal`.
+ */
 export interface WaitOptions {
   /** Aborting it makes the method throw `ABORTED`. */
   readonly signal?: AbortSignal | undefined
@@ -181,8 +185,8 @@ export interface TryAcquireOptions extends WaitOptions {
    */
   readonly holder?: string | undefined
   /**
-   * How long the lease stays unavailable after it expires or is revoked: up to 1 hour. A number is milliseconds; one that
-   * looks like seconds, such as 60, is refused.
+   * How long the lease stays unavailable after it expires or is revoked: up to 1 hour. A number that looks like
+   * seconds, such as 60, is refused: write `'1m'`.
    * @defaultValue `0`
    */
   readonly lockDelay?: Duration | undefined
@@ -213,9 +217,10 @@ export interface AcquireOptions extends TryAcquireOptions {
 /** Options of `Lease.run()` and `LeaseGroup.run()`. */
 export interface RunOptions {
   /**
-   * The longest that the work may take: 1 ms to 365 days. Until the work ends or this time has passed, the client renews
-   * the lease on a timer. Then it aborts the work's signal, the call rejects, and the lease expires within one TTL. A number
-   * is milliseconds; one that looks like seconds, such as 600, is refused.
+   * The longest that the work may take: 1 ms to 365 days. Until the work ends or this time has passed, the client
+   * renews the lease on a timer. Then it aborts the work's signal, the call rejects, and the lease expires within one
+   * TTL. If the call around `run()` states its own `renewFor`, renewals do not go beyond that. A number that looks like
+   * seconds, such as 600 or 3600, is refused: write `'10m'`.
    * @defaultValue `run()` starts no timer of its own
    */
   readonly renewFor?: Duration | undefined
@@ -226,8 +231,9 @@ export interface RenewalOptions {
   /** The longest that the work may take: see {@link RunOptions.renewFor}. */
   readonly renewFor?: Duration | undefined
   /**
-   * Starts no timer: while the work runs, only `ensure()`, `renew()` and a `run()` with `renewFor` renew the lease. Hung work
-   * then loses it after one TTL. It cannot be combined with `renewFor`.
+   * Starts no timer: while the work runs, only `ensure()`, `renew()` and a `run()` with `renewFor` renew the lease.
+   * Hung work then loses it after one TTL. It cannot be combined with `renewFor`. A lease from `acquire()`,
+   * `tryAcquire()` or `acquireAll()` always behaves this way, and those methods refuse the option.
    * @defaultValue `false`
    */
   readonly renewOnUse?: boolean | undefined
@@ -236,7 +242,9 @@ export interface RenewalOptions {
 /** Options of `withLease()` and `withLeases()`. */
 export interface WithLeaseOptions extends AcquireOptions, RenewalOptions {
   /**
-   * The longest that the work may take: see {@link RunOptions.renewFor}.
+   * The longest that the work may take: 1 ms to 365 days. Until the work ends or this time has passed, the client renews
+   * the lease on a timer. Then it aborts the work's signal, the call rejects, and the lease expires within one TTL. A
+   * number that looks like seconds, such as 600 or 3600, is refused: write `'10m'`.
    * @defaultValue `'1h'`, or `ttl` if that is longer, counted from the work's last `ensure()` or `renew()`
    */
   readonly renewFor?: Duration | undefined
@@ -279,26 +287,35 @@ export interface CloseOptions {
  */
 export type LeadDecision = 'again' | 'stop'
 
-/** One holder of a lease. The fields that {@link LeaseInfo} also has mean the same. */
+/** One holder of a lease. */
 export interface HolderInfo {
+  /** The holder name. */
   readonly holder: string
+  /** The fencing token. */
   readonly token: number
   /** The slot that the grant occupies, from 0. */
   readonly slot: number
   /** The holder's `slots` option. */
   readonly slots: number
+  /** How long the grant lasts after each renewal. */
   readonly ttlMs: number
+  /** Time until the grant expires if it is not renewed. */
   readonly remainingMs: number
+  /** As in {@link LeaseInfo.state}. */
   readonly state: 'held' | 'offered' | 'delayed'
+  /** The holder's `meta` option. */
   readonly meta: string | null
 }
 
 /** A lease as `get()` and `list()` return it. The fields of a single grant describe the oldest holder. */
 export interface LeaseInfo {
+  /** The name of the lease. */
   readonly name: string
+  /** The holder name. */
   readonly holder: string
   /** The fencing token. */
   readonly token: number
+  /** How long the grant lasts after each renewal. */
   readonly ttlMs: number
   /** Time until the grant expires unless it is renewed. The age of the result has already been subtracted. */
   readonly remainingMs: number
@@ -351,6 +368,7 @@ export interface ListOptions extends WaitOptions {
 
 /** The result of `list()`: everything, or with `limit` one page. */
 export interface LeasePage {
+  /** The leases, ordered by name. */
   readonly leases: readonly LeaseInfo[]
   /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
@@ -399,6 +417,7 @@ export interface HistoryOptions extends WaitOptions {
 
 /** One page of `history()`. It can be short, or even empty, without being the last. */
 export interface HistoryPage {
+  /** The events, oldest first. */
   readonly events: readonly ChainedEvent[]
   /** Pass this as `after` to get the next page. Null at the current end of the history. */
   readonly next: string | null

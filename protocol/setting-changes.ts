@@ -13,7 +13,9 @@ export interface SettingChange {
    * `keys.KEY`. Limits are compared by period, so their names can occur more than once.
    */
   readonly setting: string
+  /** The old value as text, or null if there was none. */
   readonly from: string | null
+  /** The new value as text, or null if there is none. */
   readonly to: string | null
 }
 

@@ -10,7 +10,9 @@ import type { OptionLabels } from './config.js'
 
 /** Everything the client takes from its host: clocks, sockets, randomness and variables. Tests replace it. */
 export interface Environment {
+  /** The clocks and timers. */
   readonly clocks: Clocks
+  /** Opens a connection to a member. */
   readonly dial: Dial
   /** Cryptographically random bytes. They become the session id, which also seeds the jitter. */
   randomBytes(count: number): Uint8Array
@@ -20,7 +22,7 @@ export interface Environment {
   watchExit?(watcher: ExitWatcher): () => void
   /** Reads an environment variable, for a client without `endpoints`. If this is absent, no variable is set. */
   readVariable?(name: string): string | undefined
-  /** For a command that sets options from its flags. */
+  /** Internal: for a command that sets options from its flags. */
   readonly labels?: OptionLabels
   /** The channels on which the client publishes diagnostic events. */
   readonly channels?: Channels | undefined

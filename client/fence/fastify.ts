@@ -7,12 +7,16 @@ import type { TokenLike } from './token.js'
 
 /** The part of a Fastify request that the hook uses. */
 export interface RequestLike {
+  /** The headers, by lowercase name. */
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
 }
 /** The part of a Fastify reply that the hook uses. */
 export interface ReplyLike {
+  /** Sets the status. */
   code(status: number): ReplyLike
+  /** Sets a header. */
   header(name: string, value: string): ReplyLike
+  /** Sends the body. */
   send(payload: unknown): unknown
 }
 

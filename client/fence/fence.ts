@@ -21,7 +21,10 @@ export interface FenceStore {
   storedToken?(resource: string): Promise<number> | number
 }
 
-/** The fencing token is lower than the highest that the resource has seen, so its lease has been superseded. */
+/**
+ * `LEASE_LOST`: the fencing token is lower than the highest that the resource has seen, so its lease has been
+ * superseded.
+ */
 export class FencedError extends LeaseLostError {
   override readonly name = 'FencedError'
   /** The resource that rejected the fencing token. */
@@ -106,6 +109,7 @@ function storeError(key: string, returned: string): LeaseholdError {
 
 /** A store of this package. Its `raise` throws `INVALID_ARGUMENT` for an invalid fencing token. */
 export interface BuiltInFenceStore extends FenceStore {
+  /** Like {@link FenceStore.raise}, and also accepts a bigint or a string of digits. */
   raise(resource: string, token: IntegerLike): Promise<number> | number
 }
 

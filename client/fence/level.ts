@@ -8,7 +8,9 @@ import { type AnyToken, checkedGrant, checkedRaise, fenceKeys, resourceOf } from
 
 /** The part of abstract-level that the store uses. Any sublevel with UTF-8 keys and values satisfies it. */
 export interface LevelLike<Operation> {
+  /** Reads a value. */
   get(key: string): Promise<string | undefined>
+  /** Applies the operations atomically. */
   batch(operations: Operation[], options?: { sync?: boolean }): Promise<void>
 }
 

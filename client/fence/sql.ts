@@ -22,7 +22,9 @@ export type SqlValue = string | number | bigint | boolean | null | Uint8Array
 
 /** A parameterized statement and its values, in order, ready for a database driver. */
 export interface SqlStatement {
+  /** The SQL, with placeholders. */
   readonly text: string
+  /** The values of the placeholders, in order. */
   readonly values: readonly SqlValue[]
 }
 

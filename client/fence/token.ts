@@ -13,6 +13,7 @@ import { checked } from '../errors.js'
 
 /** A fencing token with the slot of its grant. A `Lease` is one, and so is the response to an HTTP acquire. */
 export interface SlotToken {
+  /** The fencing token. */
   readonly token: number
   /** The slot that the grant occupies, from 0. */
   readonly slot: number

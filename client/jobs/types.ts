@@ -21,7 +21,8 @@ export interface JobListOptions extends WaitOptions {
 /** Options of `pauseSchedule()`. */
 export interface PauseScheduleOptions extends WaitOptions {
   /**
-   * Ends the pause after this long: up to 400 days. A number is milliseconds; one that looks like seconds is refused.
+   * Ends the pause after this long: up to 400 days. A number that looks like seconds, such as 3600, is refused: write
+   * `'1h'`.
    * @defaultValue it lasts until `resumeSchedule()`
    */
   readonly for?: Duration | undefined

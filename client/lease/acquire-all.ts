@@ -24,7 +24,9 @@ const CHECKS_PER_TTL = 8
 
 /** A name for `acquireAll()`, with a `slots` of its own instead of the option's. */
 export interface NameWithSlots {
+  /** The name of the lease. */
   readonly name: string
+  /** The `slots` option for this lease only. */
   readonly slots: number
 }
 

@@ -49,8 +49,8 @@ export interface LeadOptions extends AcquireOptions, RenewalOptions {
    */
   readonly renewFor?: Duration | undefined
   /**
-   * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. If it throws or rejects,
-   * `lead()` rejects with that error.
+   * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. It is not awaited.
+   * If it throws or rejects, `lead()` stops and rejects with that error.
    * @defaultValue emits a process warning
    */
   readonly onError?: ((error: unknown) => void) | undefined

@@ -13,7 +13,8 @@ const HASH_DIGITS = 32
 
 /**
  * Turns any string, such as a URL or an email address, into a valid lease name. The name is one segment of at most 128
- * characters, which leaves 127 for a prefix. Different strings get different names; nothing is normalized.
+ * characters, which leaves 127 for a prefix. Different strings get different names. Case and Unicode are not
+ * normalized, so `Ann@example.com` and `ann@example.com` are different locks.
  *
  * The result is the same in every version: the runs of `A-Z a-z 0-9 . _ @` in the text, joined with `-` and cut to 95
  * characters, then `:` and the first 32 lowercase hex digits of the SHA-256 of the text in UTF-8. A lone

@@ -379,7 +379,12 @@ export class Lease implements AsyncDisposable {
 
   /**
    * Transfers the lease to the acquire that is waiting under the holder name `to`. It ends locally as soon as this is
-   * called. If there is no reply, repeat the transfer or release the lease.
+   * called: the work's signal aborts and renewals stop, even if the transfer then fails.
+   *
+   * If the recipient is not waiting, the error's `kept` is a new handle for the lease. Retry the transfer with it, or
+   * continue in `kept.run()` with `renewFor`. `withLease()` and `lead()` release that handle when their work ends.
+   *
+   * If there is no reply, repeat the transfer or release the lease.
    *
    * @throws {@link NotTransferredError} `NO_SUCH_WAITER` if no such acquire is waiting. Its `kept` is the lease, still
    * held unless another attempt may have transferred it. Concurrent transfers throw this once all have ended.
@@ -398,12 +403,19 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Steps down gracefully. Rejects new work (see {@link Lease.run} and {@link Lease.hold}), waits for the work in
-   * flight until `drain` has passed or the lease is lost, then releases the lease or transfers it to `to`. A second
-   * call during a handover joins the first, and its options are ignored.
+   * Steps down gracefully: waits for the work in flight, and then releases the lease or transfers it to `to`. Call it
+   * from outside the work, such as in a signal handler. The lease is renewed during the wait, and new calls of
+   * {@link Lease.run} and {@link Lease.hold} throw `CLOSED`. Afterwards, `lead()` campaigns again. A second call during
+   * a handover joins the first, and its options are ignored.
+   *
+   * The wait also ends if the lease is lost, or once `drain` has passed. The handover then frees the lease anyway, so
+   * the next holder may overlap with the work.
    *
    * The work of `withLease()`, `withLeases()` or a round of `lead()` is in flight too. Its signal aborts once all other
    * work has stopped. The handover does not wait for that work if it is the caller.
+   *
+   * To transfer a lease at shutdown, start the handover before `close({ release: true })`. If `close()` gives up on the
+   * work, the handover throws `CLOSED`, and the lease is left to expire.
    *
    * @returns True if all work had stopped in time.
    * @throws {@link LeaseholdError} `ABORTED` if `signal` aborts during the wait, in which case the lease is kept and
@@ -422,7 +434,7 @@ export class Lease implements AsyncDisposable {
     return new Handover(this.#deps, grant, args, (refusal) => this.#refusalError(refusal)).result
   }
 
-  /** Releases the lease. Waits at most 2 s and never throws. */
+  /** Releases the lease at the end of an `await using` block. Waits at most 2 s, and warns instead of throwing. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#grant.releaseAfterWork({ timeoutMs: DISPOSE_MS })
   }

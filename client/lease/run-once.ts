@@ -14,9 +14,9 @@ import type { WorkOptions } from './with-lease.js'
 /** Options of `runOnce()`. */
 export interface RunOnceOptions extends WaitOptions, RenewalOptions {
   /**
-   * How long other calls are skipped, counted from the start of the run: 0 to 1 day. Choose it longer than the spread of
-   * the callers' start times, and at most half of the schedule's interval. A number is milliseconds; one that looks like
-   * seconds, such as 600, is refused.
+   * How long other calls are skipped, counted from the start of the run: 0 to 1 day. Choose it longer than the spread
+   * of the callers' start times, and at most half of the schedule's interval. A number that looks like seconds, such as
+   * 600 or 3600, is refused: write `'10m'`.
    */
   readonly atLeast: Duration
   /**
@@ -31,8 +31,8 @@ export interface RunOnceOptions extends WaitOptions, RenewalOptions {
    */
   readonly ttl?: Duration | undefined
   /**
-   * How long the call keeps trying if the cluster is unavailable. A call that is delayed for longer than the client's `timeout`
-   * is skipped if the job has run meanwhile.
+   * How long the call keeps trying if the cluster is unavailable. If an outage delays the call for longer than the
+   * client's `timeout`, it skips the job if another caller has already run it.
    * @defaultValue the longer of `atLeast` and `wait`, at most 5 minutes, and at least the client's `timeout`
    */
   readonly timeout?: Duration | undefined
@@ -70,12 +70,26 @@ export interface RunOnceOptions extends WaitOptions, RenewalOptions {
 }
 
 /**
- * Whether this call of `runOnce()` ran the work, and what that returned. If it did not, another caller is running the job or
- * has succeeded. `running` is present if its `wait` ended under another's run, and `failure` if it saw an attempt fail before that.
+ * Whether this call of `runOnce()` ran the work, and what that returned. If it did not, another caller is running the
+ * job or has succeeded.
  */
 export type RunOnceResult<T> =
-  | { readonly ran: true; readonly value: T; readonly failure?: undefined; readonly running?: boolean }
-  | { readonly ran: false; readonly value: undefined; readonly failure?: JobFailure; readonly running?: boolean }
+  | {
+      readonly ran: true
+      /** What the work returned. */
+      readonly value: T
+      readonly failure?: undefined
+      /** Absent, because this call's own run has ended. */
+      readonly running?: boolean
+    }
+  | {
+      readonly ran: false
+      readonly value: undefined
+      /** With `running`: the failure of an earlier attempt, if this call saw one. */
+      readonly failure?: JobFailure
+      /** True if this call's `wait` ended while another caller was running the job. */
+      readonly running?: boolean
+    }
 
 const OPTIONS: KnownOptions<RunOnceOptions> = {
   ...WAIT_OPTIONS,

@@ -18,7 +18,9 @@ import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import { type AcquireArgs, type AcquireDeps, checkAcquire } from './acquire.js'
 import type { Lease } from './lease.js'
 
-/** Options of `schedule()`. A number is milliseconds; one that looks like seconds, such as 3600, is refused. */
+/**
+ * Options of `schedule()`. A duration that is a number and looks like seconds, such as 3600, is refused: write `'1h'`.
+ */
 export interface ScheduleOptions extends RenewalOptions {
   /**
    * The due times, as a cron expression of five fields, or six with seconds first, or such as `@daily`. A fixed local time

@@ -53,7 +53,7 @@ export interface PartitionOptions<State = undefined> extends RenewalOptions {
    * @defaultValue the client's `holder`
    */
   readonly holder?: string | undefined
-  /** Starts the shutdown. */
+  /** Aborting it stops this worker, as `close({ drain })` does. */
   readonly signal?: AbortSignal | undefined
   /**
    * Called before the first round of each tenure, for example to load a checkpoint. If it throws, it is retried like a

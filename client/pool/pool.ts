@@ -57,7 +57,7 @@ export class Pool {
   get name(): string {
     return this.#mirror.name
   }
-  /** The number of tenants whose isolated shards are cached. */
+  /** The number of tenants whose isolated shards are cached. 0 in a stateless pool. */
   get size(): number {
     return this.#isolated.size
   }
@@ -248,7 +248,8 @@ export class Pool {
 
   /**
    * Joins the pool as the worker `id`, and calls `work` repeatedly. Each return checks in, so work that is stuck is
-   * marked down. After an outage or a missed check-in it joins again, while the work continues.
+   * marked down. After an outage or a missed check-in it joins again, while the work continues. It does so even if the
+   * worker was removed meanwhile. To keep a worker out, cordon it.
    *
    * On `close({ drain })`, or when `signal` aborts or the work returns `'stop'`, it leaves, continues for the `grace` period,
    * waits for its own `drain` and the last round, and resolves.

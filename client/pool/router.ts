@@ -81,7 +81,9 @@ export type RouteCall<T> = (worker: ShardWorker, attempt: RouteAttempt) => Promi
 
 /** A failed attempt. */
 export interface RouteFailure {
+  /** The worker that was called. */
   readonly worker: ShardWorker
+  /** What the call threw, or a `TimeoutError`. */
   readonly error: unknown
 }
 

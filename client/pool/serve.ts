@@ -47,6 +47,7 @@ export type ServeDecision = 'again' | 'idle' | 'stop'
 
 /** The worker as its work sees it. Unlike a `PoolWorker`, it lasts across rejoins. */
 export interface ServingWorker {
+  /** The worker's ID. */
   readonly id: string
   /** The fencing token of the latest join. */
   readonly token: number
@@ -64,7 +65,7 @@ export type ServeWork = (worker: ServingWorker, signal: AbortSignal) => Promise<
 
 /** Options of `Pool.serve()`. `takeover` applies only to the first join. */
 export interface ServeOptions extends JoinOptions {
-  /** Starts the shutdown. */
+  /** Aborting it starts the shutdown, like `'stop'` or `close({ drain })`. */
   readonly signal?: AbortSignal | undefined
   /**
    * How long to wait if another process has the id, such as this worker's predecessor after a crash.
@@ -72,12 +73,14 @@ export interface ServeOptions extends JoinOptions {
    */
   readonly wait?: Duration | undefined
   /**
-   * At shutdown, stays in its shards as `down`, so that a restart within the pool's `forgetMs` keeps its tenants.
+   * At shutdown, stays in its shards as `down`, so that a restart within the pool's `forgetMs` keeps its tenants. This
+   * also applies if `close()` makes it leave.
    * @defaultValue `false`
    */
   readonly keepPlace?: boolean | undefined
   /**
-   * How long the work continues after the worker has left, while routers learn of it.
+   * How long the work continues after the worker has left, while routers learn of it. Then the work's signal aborts,
+   * and `drain` is called.
    * @defaultValue `'3s'`
    */
   readonly grace?: Duration | undefined

@@ -4,10 +4,7 @@ import type { CrashedWorker, Duration, PoolCrashes, PoolSpec } from '@leasehold/
 import type { WaitOptions } from '../types.js'
 
 /**
- * A pool's specification for `setPool()`. Omitted fields default to `shardSize: 4`, `class: 'stateless'`, `workersMax:
- * 100`, `workerBytesMax: 48`, `replacementsMax: 2`, `forgetMs: 60_000`, `settleMs: 5_000`, and 0 for `lookbackMs`,
- * `metaBytesMax` and `sizedTenantsMax`. In an isolated pool, `overlapMax` defaults to half of `shardSize`, rounded
- * down.
+ * A pool's specification for `setPool()`. Omitted fields get their defaults. In `updatePool()`, they keep their values.
  */
 export type PoolInput = { readonly [K in keyof PoolSpec]?: PoolSpec[K] | undefined }
 
@@ -22,6 +19,7 @@ export interface PoolChangeOptions extends WaitOptions {
 
 /** A pool as `listPools()` returns it. */
 export interface PoolInfo extends PoolSpec {
+  /** The name of the pool. */
   readonly name: string
   /** Identifies this life of the pool. A pool that is deleted and created again has a higher epoch. */
   readonly epoch: number
@@ -66,6 +64,7 @@ export interface PoolListOptions extends WaitOptions {
 
 /** The result of `listPools()`: everything, or with `limit` one page. */
 export interface PoolPage {
+  /** The pools, ordered by name. */
   readonly pools: readonly PoolInfo[]
   /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
@@ -103,6 +102,7 @@ export interface ShardOptions {
 
 /** A worker in a shard. */
 export interface ShardWorker {
+  /** The worker's ID. */
   readonly id: string
   /** The worker's zone, or '' if the local map does not have the worker yet. */
   readonly zone: string

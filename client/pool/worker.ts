@@ -152,9 +152,9 @@ export class PoolWorker implements AsyncDisposable {
   }
 
   /**
-   * Removes the worker from its shards at once. Unless `leave()` was called, its tombstone counts against
-   * `replacementsMax`, because the block may have thrown, until more workers are disposed of than one tenant can reach.
-   * Waits at most 2 s and never throws.
+   * Removes the worker from its shards at once. The block may have thrown, so if `leave()` was not called, the worker
+   * leaves a tombstone that counts against `replacementsMax` (protocol/spec/pools.md#containment). Waits at most 2 s
+   * and never throws.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#keepPlace !== null) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})

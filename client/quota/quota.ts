@@ -201,8 +201,8 @@ export class Quota implements AsyncDisposable {
 
   /**
    * Rejects all takes for one key of a per-key quota for `duration`, at most 31 days. Unlike the key's bucket, a block
-   * is durable. It never shortens a block, so 0 does nothing. A number is milliseconds; one that looks like seconds, such as
-   * 900, is refused. Write a computed duration with its unit, such as `${ms}ms`.
+   * is durable. It never shortens a block, so 0 does nothing. A number that looks like seconds, such as 900, is
+   * refused: write `'15m'`.
    *
    * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `LIMIT_REACHED` if 100,000 keys are blocked.
    * @example
@@ -258,7 +258,7 @@ export class Quota implements AsyncDisposable {
     await this.#local.close()
   }
 
-  /** Reopens a closed quota. `client.quota()` calls this. */
+  /** Internal: reopens a closed quota. `client.quota()` calls this. */
   reopen(): void {
     this.#state.closed = false
   }

@@ -19,7 +19,7 @@ import type {
 import type { WaitOptions } from '../types.js'
 
 /**
- * The result of `Quota.tryTake()`. For `how`, see {@link AdmissionBasis}. `reason` is one of:
+ * The result of `Quota.tryTake()`. The `reason` of a denial is one of:
  *
  * - `cold`: this process has too few tokens on hand and is drawing more. The quota may have room.
  * - `empty`: the quota is exhausted.
@@ -28,10 +28,16 @@ import type { WaitOptions } from '../types.js'
  * - `notFound`: the quota does not exist.
  */
 export type TryTakeResult =
-  | { readonly ok: true; readonly how: 'exact' | 'shadow' | 'unavailable' }
+  | {
+      readonly ok: true
+      /** Why the take was admitted: see {@link AdmissionBasis}. */
+      readonly how: 'exact' | 'shadow' | 'unavailable'
+    }
   | {
       readonly ok: false
+      /** Why the take was denied, from the list above. */
       readonly reason: 'empty' | 'paused' | 'cold' | 'unavailable' | 'notFound'
+      /** How long to wait before a retry. */
       readonly retryAfterMs: number
     }
 
@@ -50,6 +56,7 @@ export interface TakeOptions extends AdmitOptions {
 export interface Taken {
   /** The number of tokens granted. Less than requested only with `upTo`. */
   readonly taken: number
+  /** Why the take was admitted. */
   readonly how: AdmissionBasis
 }
 
@@ -65,13 +72,18 @@ export type AdmissionBasis = TakenHow
 
 /** Counts of takes that were admitted without tokens, by {@link AdmissionBasis}. */
 export interface QuotaCounts {
+  /** Takes that were admitted only because the quota has `shadow: true`. */
   shadow: number
+  /** Takes that were admitted without a decision, because the quota has `whenUnavailable: 'allow'`. */
   unavailable: number
 }
 
 /**
- * A member's decision, as returned by `admit()`, `check()` and `takeAll()`.
- * With several limits, `remaining` and `limit` are the smallest among them.
+ * A member's decision, as returned by `admit()`, `check()` and `takeAll()`. With several limits, `remaining` and
+ * `limit` are the smallest among them.
+ *
+ * If the quota's total denies a take, `limits` also has an exhausted rate named `total`, whose `resetMs` is the time
+ * until a retry. Nothing else in a decision describes the total or other keys.
  */
 export type Admission =
   | {
@@ -84,6 +96,7 @@ export type Admission =
       readonly limit: number
       /** Time until the bucket is full. */
       readonly resetMs: number
+      /** Why the request was admitted. */
       readonly how: AdmissionBasis
       /** Time until the next token is added. */
       readonly nextMs?: number
@@ -100,11 +113,15 @@ export type Admission =
       readonly admitted: false
       /** How long to wait before a retry. */
       readonly retryAfterMs: number
+      /** Tokens left in the bucket. */
       readonly remaining: number
+      /** The bucket's size: the burst. */
       readonly limit: number
+      /** Time until the bucket is full. */
       readonly resetMs: number
       /** The quota that is exhausted, among those requested. */
       readonly quota?: string
+      /** The time that an empty bucket takes to fill. */
       readonly windowMs?: number
       /** Present if the quota is paused or the key is blocked. `retryAfterMs` is then the time until both have ended. */
       readonly reason?: SuspensionReason
@@ -201,8 +218,8 @@ export interface GrantResult extends KeyInfo {
 /** Options of `setKeyPlan()`. */
 export interface KeyPlanOptions extends WaitOptions {
   /**
-   * Changes the plan at the key's renewal (protocol/spec/quotas.md#changing-a-plan-at-renewal). Until then it is the
-   * key's `pendingPlan`. The plan that the key has now removes a pending one.
+   * Changes the plan when the key's allowance renews (protocol/spec/quotas.md#changing-a-plan-at-renewal). Until then
+   * it is the key's `pendingPlan`. The plan that the key has now removes a pending one.
    * @defaultValue `false`
    */
   readonly atRenewal?: boolean | undefined
@@ -232,6 +249,7 @@ export interface SubscribeOptions extends WaitOptions {
 
 /** The result of `subscribe()`: the month that it started. */
 export interface Subscription {
+  /** The plan of the new month, or null for the quota's own limits. */
   readonly plan: string | null
   /** The day on which the key's months start. */
   readonly anchor: number
@@ -243,10 +261,11 @@ export interface Subscription {
   readonly replayed: boolean
 }
 
-/** A row of usage, as `listUsage()` and `getKey()` return it. */
+/** A row of usage, as `listUsage()` and `getKey()` return it. A `plan` of null means the quota's own limits. */
 export interface BillableUsage extends KeyUsage {
   /** The tokens to bill: `used` and `cleared`, without the estimates that have not been settled. */
   readonly billable: number
+  /** The amounts and the `billable` tokens of each plan that takes were made under, most recent last. */
   readonly plans: readonly (PlanUsage & { readonly billable: number })[]
 }
 
@@ -278,7 +297,7 @@ export interface UsageListOptions extends WaitOptions {
   readonly limit?: number | undefined
 }
 
-/** The result of `listUsage()`: everything, or with `limit` one page. */
+/** The base type of {@link BillableUsagePage}, without `billable`. */
 export interface UsagePage {
   /** One entry for each key and window. Empty only on the last page. */
   readonly usage: readonly KeyUsage[]
@@ -286,8 +305,9 @@ export interface UsagePage {
   readonly next: string | null
 }
 
-/** A {@link UsagePage} whose rows have `billable`. */
+/** The result of `listUsage()`: everything, or with `limit` one page. */
 export interface BillableUsagePage extends UsagePage {
+  /** One row for each key and window. Empty only on the last page. */
   readonly usage: readonly BillableUsage[]
 }
 
@@ -314,7 +334,10 @@ export interface AssignmentPage {
   readonly anchorsLeft: number
 }
 
-/** The result of `getKey()`. `remaining` is 0 during a block or a pause, and while the quota's total throttles the key. */
+/**
+ * The limits and usage of a key. `remaining` is 0 during a block or a pause, and while the quota's total throttles the
+ * key. If the total would deny the key, `limits` also has an exhausted rate named `total`.
+ */
 export interface KeyState extends KeyInfo {
   /** The rest of the key's block, or 0. */
   readonly blockedMs: number
@@ -327,8 +350,9 @@ export interface KeyState extends KeyInfo {
   readonly pendingPlan?: PendingPlan
 }
 
-/** A {@link KeyState} whose rows of usage have `billable`. */
+/** The result of `getKey()`: a {@link KeyState} whose rows of usage have `billable`. */
 export interface BillableKeyState extends KeyState {
+  /** The key's current window of each period that the quota counts, under any plan. Absent if it has no allowances. */
   readonly usage?: readonly BillableUsage[]
 }
 
@@ -370,11 +394,13 @@ export interface QuotaItem {
 }
 
 /**
- * A quota's specification for `setQuota()`. Omitted fields default to `parent: null`, `weight: 1`, `guaranteedPercent:
- * 0`, `borrow: true`, `initial: null` (full), `perKey: false`, `shadow: false`, `whenUnavailable: 'deny'` and no
- * `keys`. A quota that is per-key must state `perKey`.
- * Omitted `plans`, `allowances`, `total` and `timeZone` are kept; `{}`, `[]` and null remove the first three. A new
- * quota has none, and is in UTC. A set that omits the quota's parent or rates is refused; null and `[]` remove them.
+ * A quota's specification for `setQuota()`. Most omitted fields get their defaults. If the quota already exists:
+ *
+ * - Omitted `plans`, `allowances`, `total` and `timeZone` are kept. To remove one of the first three, pass `plans: {}`,
+ *   `allowances: []` or `total: null`.
+ * - A specification that omits the quota's parent or its rates is refused. To remove them, pass `parent: null` or
+ *   `rates: []`.
+ * - A quota that is per-key must state `perKey` again.
  */
 export interface QuotaSpecInput extends PlanInput, Optional<Omit<QuotaSpec, keyof PlanInput | 'plans' | 'total'>> {
   /**
@@ -414,7 +440,11 @@ export interface PlanUpdate extends ProtocolPlanUpdate {
   readonly removeRates?: string | readonly string[] | undefined
 }
 
-/** Changes to a quota, for `updateQuota()`. Whatever is omitted or undefined keeps its value. */
+/**
+ * Changes to a quota, for `updateQuota()`. Whatever is omitted or undefined keeps its value, so no default applies. For
+ * example, `{ rates: '120/m', removeAllowances: ['day'], plans: { trial: null } }` replaces the rate per minute, and
+ * removes an allowance and a plan.
+ */
 export interface QuotaUpdate extends PlanUpdate, Omit<ProtocolQuotaUpdate, 'total'> {
   /** See {@link QuotaSpecInput.total}. If it omits the burst, a custom burst of the same period is kept. Null removes it. */
   readonly total?: string | BandwidthInput | null | undefined
@@ -424,17 +454,26 @@ export interface QuotaUpdate extends PlanUpdate, Omit<ProtocolQuotaUpdate, 'tota
 
 /** A {@link QuotaSpecInput} whose limits all have `bandwidths`, written as objects. */
 export interface QuotaInput extends QuotaSpecInput {
+  /** The quota's rates. */
   readonly bandwidths: readonly BandwidthInput[]
+  /** Its plans, each with its own `bandwidths`. */
   readonly plans?: Readonly<Record<string, PlanInput & { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
 }
 
 type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
 
 /** A token bucket that refills by `tokens` every `perMs` and holds at most `burst`, which defaults to `tokens`. */
-export type BandwidthInput = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
+export type BandwidthInput = Omit<Bandwidth, 'burst'> & {
+  /**
+   * The bucket's size, and so the highest cost of one take.
+   * @defaultValue the value of `tokens`
+   */
+  readonly burst?: number | undefined
+}
 
 /** A quota as `getQuota()` and `listQuotas()` return it. */
 export interface QuotaInfo extends QuotaSpec {
+  /** The name of the quota. */
   readonly name: string
   /** The rate that all keys share, such as `'1000/s'`, or `'1000/s:500'` with a burst. Absent if there is none. */
   readonly total?: string
@@ -463,6 +502,7 @@ export interface QuotaListOptions extends WaitOptions {
 
 /** The result of `listQuotas()`: everything, or with `limit` one page. */
 export interface QuotaPage {
+  /** The quotas, ordered by name. */
   readonly quotas: readonly QuotaInfo[]
   /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
@@ -481,8 +521,12 @@ export interface TopKeysOptions extends WaitOptions {
 export interface TopKeys {
   /** The busiest keys first. */
   readonly keys: readonly {
+    /** The rate-limit key. */
     readonly key: string
-    /** The estimated tokens per second that the key asks for, whether admitted or not. */
+    /**
+     * The estimated tokens per second that the key asks for, whether admitted or not. It is a moving average with a
+     * half-life of 30 s, so it halves every 30 s after a key stops.
+     */
     readonly ratePerS: number
     /** The most by which `ratePerS` may be too high. */
     readonly errorPerS: number

@@ -11,12 +11,15 @@ import { PASSES, retryAfterMsOf, undecided, type Verdict } from './verdict.js'
 
 /** The part of a Leasehold client that the rate-limit adapters use. */
 export interface Limiter {
+  /** See {@link LeaseClient.closed}. */
   readonly closed?: boolean | undefined
+  /** See {@link Client.quota}. */
   quota(name: string): {
     tryTake(tokens?: number): TryTakeResult
     take(tokens?: number, options?: TakeOptions): Promise<Taken>
     giveBack?(tokens: number): number
   }
+  /** See {@link Client.admit}. */
   admit(name: string, key?: string | null, cost?: number, options?: WaitingAdmitOptions): Promise<Admission>
 }
 

@@ -21,21 +21,33 @@ type Callback<In, Context, Result> = (request: In, context: Context) => Awaitabl
  */
 export interface FetchRateLimitOptions<In = Request, Context = AnyContext>
   extends Omit<RateLimitOptions<In>, 'key' | 'plan' | 'cost' | 'skip' | 'count' | 'body'> {
+  /** As in {@link RateLimitOptions.key}. A function also receives the context. */
   readonly key?: Callback<In, Context, Key> | undefined
+  /** As in {@link RateLimitOptions.plan}. A function also receives the context. */
   readonly plan?: Callback<In, Context, string | undefined> | undefined
+  /** As in {@link RateLimitOptions.cost}. A function also receives the context. */
   readonly cost?: number | Callback<In, Context, number> | undefined
+  /** As in {@link RateLimitOptions.skip}. A function also receives the context. */
   readonly skip?: Callback<In, Context, boolean> | undefined
+  /** As in {@link RateLimitOptions.count}. A function also receives the context. */
   readonly count?:
     | readonly number[]
     | ((response: Response, request: In, context: Context) => Awaitable<boolean>)
     | undefined
+  /** As in {@link RateLimitOptions.body}. A function also receives the context. */
   readonly body?: object | string | ((problem: Problem, request: In, context: Context) => object | string) | undefined
 }
 
 /** The part of a Hono context that the middleware uses. */
 export interface HonoContextLike {
-  readonly req: { readonly raw: Request }
+  /** Hono's request. */
+  readonly req: {
+    /** The standard request. */
+    readonly raw: Request
+  }
+  /** The response, once the handler has run. */
   readonly res: Response
+  /** Sets a header of the response. */
   header(name: string, value: string): void
 }
 

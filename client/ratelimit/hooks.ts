@@ -15,8 +15,11 @@ import type { Verdict } from './verdict.js'
 
 /** The request type that callbacks such as `key` receive, unless they declare a more specific one. */
 export interface RequestLike {
+  /** The headers, by lowercase name. */
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
+  /** The HTTP method. */
   readonly method?: string | undefined
+  /** The path and the query. */
   readonly url?: string | undefined
   /** The client's address. Set by Fastify and Express, but not by node:http. */
   readonly ip?: string | undefined
@@ -25,10 +28,13 @@ export interface RequestLike {
 /** The part of Node's `ServerResponse` that shows how a response ends. */
 interface ResponseEvents {
   readonly statusCode: number
+  /** Whether the headers have been sent. */
   readonly headersSent?: boolean
+  /** Whether the connection has been destroyed. */
   readonly destroyed?: boolean
   /** Set on HTTP/2 responses, which have no `destroyed` of their own. */
   readonly stream?: unknown
+  /** Listens for the end of the response. */
   once?(event: 'close' | 'finish', listener: () => void): unknown
 }
 
@@ -38,18 +44,27 @@ export interface ReplyLike {
   readonly sent?: boolean
   /** Node's response. Needed for `count`, and to notice a closed connection. */
   readonly raw?: ResponseEvents
+  /** Sets the status. */
   code(status: number): ReplyLike
+  /** Sets a header. */
   header(name: string, value: string): ReplyLike
+  /** Reads a header, so that several limits can merge their `RateLimit` headers. */
   getHeader?(name: string): unknown
+  /** Sends the body. */
   send(payload: unknown): unknown
 }
 
 /** The part of Node's `ServerResponse` that the middleware uses. */
 export interface ResponseLike extends ResponseEvents {
+  /** The status. */
   statusCode: number
+  /** Whether `end()` has been called. */
   readonly writableEnded?: boolean
+  /** Sets a header. */
   setHeader(name: string, value: string): unknown
+  /** Reads a header, so that several limits can merge their `RateLimit` headers. */
   getHeader?(name: string): unknown
+  /** Sends the body. */
   end(body: string): unknown
 }
 
@@ -61,6 +76,9 @@ type Next = (error?: Error) => void
  * A rejected request gets a problem document: 429 if the quota is exhausted or can never admit the cost, 503 if no
  * decision is available. Errors from `key`, `cost` or `skip` go to `done`, as do programming errors such as a missing
  * quota or a key for a quota that is not `perKey`.
+ *
+ * With `key`, every decision sets the `RateLimit` headers. A 429 also has `Retry-After`, but not if the cost exceeds
+ * the burst.
  *
  * @throws `INVALID_ARGUMENT` if an option is unknown or invalid.
  *

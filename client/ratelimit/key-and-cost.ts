@@ -25,13 +25,14 @@ export interface KeyAndCostOptions<Request> {
   readonly cost?: number | ((request: Request) => Awaitable<number>) | undefined
   /**
    * Selects the request's bucket in a `perKey` quota. With a key, the cluster decides each request. The caller's IPv6
-   * address becomes its network, as with `addressKey`.
+   * address becomes its /64 network, as with `addressKey`. An EUI-64 device ID is not treated as an address.
+   * @defaultValue all requests take from one shared quota, and this process decides locally
    */
   readonly key?: ((request: Request) => Awaitable<Key>) | undefined
   /**
-   * Selects one of the quota's `plans`. If it returns nothing, no plan is used. The same applies if it throws, or returns
-   * an unknown name or another type, except that a quota with allowances then responds with 503, unless the key has an
-   * assigned plan.
+   * Selects one of the quota's `plans`. If it returns nothing, no plan is used. If it throws, or returns anything but a
+   * known name, a quota without allowances applies its own limits. A quota with allowances then responds with 503, or
+   * uses the key's assigned plan if it has one.
    */
   readonly plan?: ((request: Request) => Awaitable<string | undefined>) | undefined
   /** Returns `true` for requests that always pass and are not counted. */
@@ -131,8 +132,10 @@ function toPlan(value: unknown): KeyAndCost['plan'] {
 }
 
 /**
- * Returns the quota key that the middleware uses for a result of its `key` option. Pass it to `block()`, `resetKey()`
- * or `getKey()`, which accept neither lists nor strings over 255 bytes. It takes every IPv6 address for a caller's.
+ * Returns the quota key that the middleware uses for a result of its `key` option. Pass it to `block()`, `resetKey()`,
+ * `subscribe()` or `getKey()`. It differs from that result for a list, for a string over 255 bytes, and for an IPv6
+ * address. Unlike the middleware, it cannot tell whether an IPv6 address is the caller's, so it turns every one into
+ * its network.
  *
  * @example
  * ```ts

@@ -14,18 +14,21 @@ export type WhenMissing = 'error' | 'deny' | 'allow'
 /** The same choices, if the cluster rejects the client's credential, or its role lacks `quota:take`. */
 export type WhenForbidden = WhenMissing
 
-/** Options of `rateLimitHook` and `rateLimitMiddleware`, and the basis of those of `rateLimitFetch`. */
+/**
+ * Options of `rateLimitHook` and `rateLimitMiddleware`, and the basis of those of `rateLimitFetch`. Callbacks may be
+ * async.
+ */
 export interface RateLimitOptions<Request, Response = { readonly statusCode: number }>
   extends KeyAndCostOptions<Request> {
   /**
-   * How long a request may wait for quota tokens and, without `timeout`, for the cluster's decision. May be `Infinity`.
-   * If it is set, a request whose connection closes stops waiting, and is not charged.
-   * @defaultValue `'250ms'`; with `key`, only for the decision, so an exhausted key is rejected at once
+   * How long a request over the limit may wait for tokens. May be `Infinity`. If it is set, a request whose connection
+   * closes stops waiting, and is not charged.
+   * @defaultValue `'250ms'`. With `key`, the default is 0, so an exhausted key is rejected at once
    */
   readonly wait?: Duration | undefined
   /**
-   * How long a request waits for the cluster's decision, in addition to any `wait` for tokens.
-   * @defaultValue `wait` covers both, unless it is 0: then `'250ms'`
+   * How long to wait for the cluster's decision. If you set it, this time is in addition to `wait`.
+   * @defaultValue `'250ms'`. If you set a `wait` above 0, that one limit covers both the decision and the tokens
    */
   readonly timeout?: Duration | undefined
   /**

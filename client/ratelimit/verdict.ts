@@ -17,11 +17,20 @@ import type { Admission } from '../quota/types.js'
 
 /** The `application/problem+json` body of a rejected request. */
 export interface Problem {
+  /** Always `about:blank`. Use `code` to tell problems apart. */
   readonly type: string
+  /** A short summary of the problem. */
   readonly title: string
+  /** The HTTP status. */
   readonly status: number
+  /** What happened to this request, for people. */
   readonly detail: string
+  /**
+   * The error code. For a 503, it is `NO_QUORUM` in an outage, `INTERNAL` if `plan` failed, and otherwise the code of
+   * the error, such as `FORBIDDEN`.
+   */
   readonly code: string
+  /** Whether the same request may succeed later. False if its cost exceeds the burst or a whole allowance. */
   readonly retryable: boolean
   /** How long to wait before retrying, in milliseconds. */
   readonly retryAfterMs?: number

@@ -97,9 +97,13 @@ function unixMsOf(date: unknown, what: string): number {
 
 /** A single-member cluster in memory, on simulated time. Created by {@link createTestCluster}. */
 export class TestCluster implements AsyncDisposable {
+  /** The simulated time that all machines share. */
   readonly time = new TestTime()
+  /** The network between the clients and the member. */
   readonly network: TestNetwork
+  /** The member's disk, in memory. */
   readonly disk = new MemoryDisk()
+  /** The source of all randomness, from `seed`. */
   readonly random: SeededRandom
   readonly #startMs: number | undefined
   readonly #memberOptions: MachineOptions
@@ -321,6 +325,7 @@ export class TestCluster implements AsyncDisposable {
     await this.time.settle()
   }
 
+  /** Same as {@link TestCluster.close}. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }

@@ -70,11 +70,13 @@ export class TestMachine implements Clock {
     this.#uptimeMs = options.uptimeMs ?? 5_120
   }
 
+  /** The monotonic clock. It stops while the machine sleeps. */
   monotonicMs(): number {
     const { nowMs } = this.#time
     const sleepingMs = nowMs < this.#wakeMs ? nowMs - this.#sleepFromMs : this.#wakeMs - this.#sleepFromMs
     return this.#monotonicMs + (nowMs - this.#sleptMs - sleepingMs) * this.#rate
   }
+  /** The wall clock, in milliseconds since the Unix epoch. */
   wallMs(): number {
     return Math.floor(this.#wallMs + this.#time.nowMs * this.#rate)
   }
@@ -116,10 +118,12 @@ export class TestMachine implements Clock {
     return () => cancel()
   }
 
+  /** Same as {@link TestMachine.soon}. */
   next(task: () => void): void {
     this.soon(task)
   }
 
+  /** Runs `task` on the next iteration of the event loop, without any need to advance simulated time. */
   soon(task: () => void): void {
     this.#time.soon(() => this.run(task))
   }

@@ -23,7 +23,9 @@ export interface FaultInjection {
 
 /** The member of an in-memory cluster. */
 export class TestMember implements Acceptor {
+  /** The member's machine, on which a test can stall it or shift its clock. */
   readonly machine: TestMachine
+  /** Internal. */
   readonly replica: Replica
   readonly #store: Store
   readonly #services: Services
@@ -36,9 +38,9 @@ export class TestMember implements Acceptor {
   }
 
   /**
-   * Starts a member and resolves once it is serving. `fatal` receives errors that would terminate a real member.
-   * Cluster time, which stops while a cluster is down, resumes `skippedMs` later. `jumpedMs` returns the total of its
-   * clock's later jumps that are no stalls, and so count as cluster time.
+   * Internal: starts a member and resolves once it is serving. `fatal` receives errors that would terminate a real
+   * member. Cluster time, which stops while a cluster is down, resumes `skippedMs` later. `jumpedMs` returns the total
+   * of its clock's later jumps that are no stalls, and so count as cluster time.
    */
   static async start(
     disk: MemoryDisk,
@@ -71,6 +73,7 @@ export class TestMember implements Acceptor {
     return new TestMember(machine, store, replica, services)
   }
 
+  /** Internal: accepts a connection. */
   accept(socket: Socket): SocketHandle {
     return this.#services.sessions.accept(socket)
   }

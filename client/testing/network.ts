@@ -13,7 +13,9 @@ export type Direction = 'up' | 'down'
 
 /** A listener that accepts in-memory connections. */
 export interface Acceptor {
+  /** The machine that it runs on. */
   readonly machine: TestMachine
+  /** Internal: accepts a connection. */
   accept(socket: MemberSocket): SocketHandle
 }
 
@@ -151,6 +153,7 @@ class Connection {
  * ```
  */
 export class TestNetwork {
+  /** The simulated time in which messages travel. */
   readonly time: TestTime
   /** Returns the latency of each message. May be replaced at any time. */
   latencyMs: NonNullable<NetworkOptions['latencyMs']>
@@ -165,6 +168,7 @@ export class TestNetwork {
     this.latencyMs = options.latencyMs ?? (() => 0)
   }
 
+  /** Whether messages are being delayed until `heal()`. */
   get partitioned(): boolean {
     return this.#partitioned
   }
@@ -204,7 +208,7 @@ export class TestNetwork {
     for (const connection of [...this.#connections]) connection.end(reason)
   }
 
-  /** Stops tracking a closed connection. Called by the connection itself. */
+  /** Internal: stops tracking a closed connection. Called by the connection itself. */
   forget(connection: Connection): void {
     this.#connections.delete(connection)
     if (this.#partitioned) this.#ended.add(connection)

@@ -17,6 +17,7 @@ export class SeededRandom implements Random {
     return ((t ^ (t >>> 14)) >>> 0) / 0x1_0000_0000
   }
 
+  /** Returns `count` pseudorandom bytes. */
   bytes(count: number): Uint8Array {
     return Uint8Array.from({ length: count }, () => Math.floor(this.next() * 256))
   }

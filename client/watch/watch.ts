@@ -78,6 +78,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     return this.#cursor
   }
 
+  /** Returns the watch itself, for `for await`. */
   [Symbol.asyncIterator](): this {
     return this
   }

@@ -101,18 +101,44 @@ export type EventCause = (typeof EVENT_CAUSES)[number]
 
 /** What a `quotaSet` event changed about one key, or what a `quotaDeleted` event did with the records of all keys. */
 export type QuotaChange =
-  /** For each period, the tokens that a reset moved to `cleared`, or that a grant added (or if negative, took back). */
-  | { readonly kind: 'reset' | 'grant'; readonly tokens: { readonly [Per in Period]?: number } }
-  | { readonly kind: 'plan'; readonly from: string | null; readonly to: string | null }
-  /** `subscribed` marks a subscription, which also started a new month. Its anchor may stay the same. */
-  | { readonly kind: 'anchor'; readonly from: number | null; readonly to: number | null; readonly subscribed?: true }
-  /** The number of keys that had usage, an assigned plan, and an anchor. */
-  | { readonly kind: 'erased' | 'kept'; readonly usage: number; readonly plans: number; readonly anchors: number }
+  | {
+      readonly kind: 'reset' | 'grant'
+      /** For each period, the tokens that a reset moved to `cleared`, or that a grant added (or if negative, took back). */
+      readonly tokens: { readonly [Per in Period]?: number }
+    }
+  | {
+      readonly kind: 'plan'
+      /** The plan that was assigned before, or null. */
+      readonly from: string | null
+      /** The plan that is assigned now, or null. */
+      readonly to: string | null
+    }
+  | {
+      readonly kind: 'anchor'
+      /** The day on which the key's months started before, or null if it had no anchor. */
+      readonly from: number | null
+      /** The day on which they start now, or null. */
+      readonly to: number | null
+      /** Marks a subscription, which also started a new month. Its anchor may stay the same. */
+      readonly subscribed?: true
+    }
+  | {
+      readonly kind: 'erased' | 'kept'
+      /** The number of keys that had usage. */
+      readonly usage: number
+      /** The number of keys that had an assigned plan. */
+      readonly plans: number
+      /** The number of keys that had an anchor. */
+      readonly anchors: number
+    }
 
 /** A key's plan will change at the Unix time `atMs`. If `to` equals `from`, its pending plan was removed. */
 export interface PendingPlanChange {
+  /** The plan before the change, or null for the quota's own limits. */
   readonly from: string | null
+  /** The plan after the change, or null. */
   readonly to: string | null
+  /** The Unix time in milliseconds of the change. */
   readonly atMs: number
 }
 
@@ -126,6 +152,7 @@ export interface ChangedSettings {
 
 /** How the last run or round under a grant ended. */
 export interface RunOutcome {
+  /** Whether the work succeeded. */
   readonly result: 'succeeded' | 'failed'
   /** If it failed, the class and code of the error, never its message. */
   readonly error?: string
@@ -135,6 +162,7 @@ export interface RunOutcome {
 export interface HistoryEvent {
   /** Position in the history, starting at 1. */
   readonly seq: HistorySeq
+  /** What happened. */
   readonly type: EventType
   /** The lease, quota, pool or schedule that changed. For access events, the key's principal or the role. */
   readonly name: string
@@ -144,13 +172,17 @@ export interface HistoryEvent {
   readonly token: FencingToken
   /** If a grant ended, the reason reported to its holder; `expired` if an API key expired. Otherwise null. */
   readonly reason: LossReason | null
+  /** What triggered it. */
   readonly cause: EventCause
   /** The principal that requested the change. For an automatic change such as expiry, the owner of the grant. */
   readonly principal: string
   /** Unix time in milliseconds. Informational only: order events by `seq`. */
   readonly wallMs: WallMs
+  /** Cluster time: the milliseconds for which the cluster has run. */
   readonly clusterMs: ClusterMs
+  /** The member that proposed the change. */
   readonly member: string
+  /** The leader's term in which it happened. */
   readonly term: Term
   /** How many times the grant had been renewed. */
   readonly renewals: number
@@ -168,7 +200,9 @@ export interface HistoryEvent {
 
 /** A history event with its hash and its predecessor's, both SHA-256 in lower-case hex. */
 export interface ChainedEvent extends HistoryEvent {
+  /** The `hash` of the event before this one. */
   readonly previousHash: string
+  /** The hash of this event and of `previousHash`, which chains the history. */
   readonly hash: string
 }
 

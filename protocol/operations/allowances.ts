@@ -43,6 +43,14 @@ const KEY_ASSIGNMENT = reply({
   anchor: value<number | null>(),
   pendingPlan: optional(nested(PENDING_PLAN)),
 })
+/**
+ * What is assigned to one key.
+ *
+ * - `key`: The rate-limit key.
+ * - `plan`: Its assigned plan, or null.
+ * - `anchor`: The day on which its months start, or null if it has no anchor.
+ * - `pendingPlan`: The change of plan at its renewal, if one is pending.
+ */
 export type KeyAssignment = ReplyOf<typeof KEY_ASSIGNMENT>
 
 const ASSIGNMENTS_PAGE = reply({

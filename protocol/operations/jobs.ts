@@ -146,11 +146,27 @@ export const JOB_DETAILS = {
   ),
 }
 
-/** A job, a leader or a partition group, as `GET /v1/jobs` lists it. Times are in ISO 8601, by the leader's clock. */
+/**
+ * A job, a leader or a partition group, as `GET /v1/jobs` lists it. Times are in ISO 8601, by the leader's clock.
+ *
+ * - `name`: The name of its lease.
+ * - `lastHolder`: The holder of the latest run, term or tenure.
+ * - `lastError.holder`: The holder that failed.
+ */
 export type JobSummary = ReplyOf<typeof JOB_SUMMARY>
-/** The outcomes of one slot or partition. */
+/**
+ * The outcomes of one slot or partition.
+ *
+ * - `holder`: Its holder, or null if it is free.
+ * - `failing`: Whether this slot or partition is failing.
+ * - `lastError.holder`: The holder that failed.
+ */
 export type JobSlot = ReplyOf<typeof SLOT>
-/** A run of a job, or a term of a leader. */
+/**
+ * A run of a job, or a term of a leader.
+ *
+ * - `holder`: The holder that ran it.
+ */
 export type JobRun = ReplyOf<typeof RUN>
 
 /** The settings and the progress of a schedule. */

@@ -106,6 +106,12 @@ const FAILS_OPEN = skippable(value<'allow'>())
 
 /** The plan that a key changes to at its renewal. Null is the quota's own limits. */
 export const PENDING_PLAN = reply({ plan: nullable(NAME), atMs: natural('Unix time of the change') })
+/**
+ * The plan that a key changes to at its renewal.
+ *
+ * - `plan`: The new plan, or null for the quota's own limits.
+ * - `atMs`: The Unix time in milliseconds of the change.
+ */
 export type PendingPlan = ReplyOf<typeof PENDING_PLAN>
 
 export const RESERVATION_ID = text('The ID of a reservation with a TTL', (id, name) =>

@@ -247,6 +247,7 @@ export interface PoolCrashes {
 
 /** A worker that crashed within the last hour. */
 export interface CrashedWorker {
+  /** The worker's ID. */
   readonly id: string
   /** The number of its crashes since it last went an hour without one. */
   readonly crashes: number

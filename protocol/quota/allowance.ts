@@ -22,6 +22,7 @@ export type Period = (typeof PERIODS)[number]
 export interface Allowance {
   /** From 0 to 100,000,000,000,000. */
   readonly tokens: number
+  /** The length of the calendar window. */
   readonly per: Period
 }
 

@@ -22,7 +22,9 @@ export interface PlanUsage extends UsageAmounts {
 
 /** One key's usage in one window. */
 export interface KeyUsage extends UsageAmounts {
+  /** The rate-limit key. */
   readonly key: string
+  /** The length of the window. */
   readonly per: Period
   /** The Unix time in milliseconds at which the window starts. */
   readonly startMs: number

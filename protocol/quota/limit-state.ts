@@ -5,11 +5,13 @@ import { optional, reply, value } from '../codec/reply.js'
 export interface LimitState {
   /** An allowance's period, such as `month`, a rate's, such as `1m` or `30d`, or `total`. Unique among a key's limits. */
   readonly name: string
+  /** Whether it is a rate or an allowance. */
   readonly kind: 'rate' | 'allowance'
   /** A rate's burst, or an allowance's tokens plus those granted for this window. */
   readonly limit: number
   /** The time that a rate's empty bucket takes to fill, or the length of an allowance's current window. */
   readonly windowMs: number
+  /** The tokens left. */
   readonly remaining: number
   /** Time until a rate's bucket is full again, or until an allowance's window ends. */
   readonly resetMs: number

@@ -41,6 +41,7 @@ export interface PlanUpdate {
 
 /** Changes to a quota. Whatever is omitted or undefined keeps its value. */
 export interface QuotaUpdate extends PlanUpdate, Optional<QuotaSettings> {
+  /** The IANA time zone in which the windows of `allowances` start. */
   readonly timeZone?: string | undefined
   /** Changes or adds these plans. Null removes one. */
   readonly plans?: Readonly<Record<string, PlanUpdate | null | undefined>> | undefined
