@@ -218,7 +218,7 @@ export interface GrantResult extends KeyInfo {
 /** Options of `setKeyPlan()`. */
 export interface KeyPlanOptions extends WaitOptions {
   /**
-   * Changes the plan when the key's allowance renews (protocol/spec/quotas.md#changing-a-plan-at-renewal). Until then
+   * Changes the plan when the key's allowance renews (protocol/spec/allowances.md#changing-a-plan-at-renewal). Until then
    * it is the key's `pendingPlan`. The plan that the key has now removes a pending one.
    * @defaultValue `false`
    */

@@ -14,10 +14,12 @@ import { failingJob } from '../support/job-views.js'
 import { coverageRegions, differenceRegions } from '../system/conformance/tables.js'
 import { budgetTable } from './budgets.js'
 import { commandRegions, settingRegions } from './commands.js'
+import { defaultRegions } from './defaults/table.js'
 import { loadDocument } from './http/document.js'
 import { httpRegions } from './http/reference.js'
 import { fillRegions, type Regions, table, wrap } from './markdown.js'
 import { maximumRegions } from './maximums.js'
+import { nodeRegions } from './node/regions.js'
 
 export interface Page {
   readonly path: string
@@ -90,12 +92,14 @@ export async function generatePages(): Promise<Page[]> {
   const pages: Record<string, Regions> = {
     'cli.md': commandRegions(),
     'configuration.md': settingRegions(),
+    'defaults.md': defaultRegions(),
     'differences.md': differenceRegions(),
     'errors.md': errorRegions(),
     'http.md': httpRegions(await loadDocument()),
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
     '../appendix/hosts.md': { budgets: budgetTable() },
+    'node.md': nodeRegions(),
     '../../test/system/conformance/README.md': coverageRegions(),
   }
   const reference = Object.entries(pages).map(([file, regions]) => {
