@@ -20,17 +20,18 @@ t.test('the Go programs', { skip }, async (t) => {
   const [port] = await freePorts(1)
   const [lock, leader, schedule, limit, shard] = runsOf(GO_README) as [string, string, string, string, string]
   const [worker, caller] = runsOf('docs/use/shards.md') as [string, string]
-  const candidate = runsOf('docs/guides/leader-election.md')[0]!
+  const [exporter, candidate] = runsOf('docs/use/locks.md') as [string, string]
   const runs = {
     lock,
     leader,
     schedule: edited(schedule, { 'time.Hour': 'time.Second' }),
     limit,
     shard,
-    export: runsOf('docs/use/locks.md')[0]!,
+    export: exporter,
     candidate,
     report: edited(runsOf('docs/use/schedules.md')[0]!, { '0 * * * *': '* * * * * *' }),
     service: edited(runsOf('docs/use/rate-limits.md')[0]!, { ':3000': `:${port}`, '2 * time.Second': 'time.Minute' }),
+    plan: runsOf('docs/use/plans.md')[0]!,
     worker,
     caller: edited(caller, { '5 * time.Second': 'time.Minute' }),
   }
@@ -133,6 +134,12 @@ t.test('the Go programs', { skip }, async (t) => {
       statuses.push((await fetch(`http://127.0.0.1:${port}`, { headers: { 'x-forwarded-for': address } })).status)
     t.same(statuses, [200, 200, 429, 200])
     t.equal(await stop(service), 0)
+  })
+
+  await t.test("a take is counted under its customer's plan", async (t) => {
+    await shell('leasehold quota set api --per-key --allowance 50/month --plan-allowance pro=100/month')
+    t.same(await resultOf(start('plan')), [0, 'admitted: true\n'])
+    t.match(await shell('leasehold quota usage api'), /^acme .*\bpro\b/m)
   })
 
   await t.test('a tenant stays within its shard', async (t) => {
