@@ -139,7 +139,7 @@ t.test('the Go programs', { skip }, async (t) => {
   await t.test("a take is counted under its customer's plan", async (t) => {
     await shell('leasehold quota set api --per-key --allowance 50/month --plan-allowance pro=100/month')
     t.same(await resultOf(start('plan')), [0, 'admitted: true\n'])
-    t.match(await shell('leasehold quota usage api'), /^acme .*\bpro\b/m)
+    t.match(await shell('leasehold quota usage api'), / 1 +pro +acme$/m)
   })
 
   await t.test('a tenant stays within its shard', async (t) => {
