@@ -44,7 +44,7 @@ export function waitOf(verdict: Verdict, mayResume: boolean): ClusterWait {
     case 'words': {
       const { members } = verdict
       const who = members.length === 0 ? 'the member that wrote its last entry' : members.join(', ')
-      const message = `The cluster waits for ${who} to report the end of the log. Start a member that stopped cleanly on its data directory. If one crashed, or its directory is gone, ${GIVE_UP}`
+      const message = `The cluster waits for ${who} to report the end of the log. A member that still runs does so by itself, once it reaches this primary. Start a member that stopped cleanly on its data directory. If one crashed, or its directory is gone, ${GIVE_UP}`
       return { cause: 'words', members, leftMs: null, command: ACCEPT_LOSS, message }
     }
     case 'complete': {
