@@ -53,7 +53,7 @@ const trigger: Effect = (before) => [
 function triggeredRunText(job: ScheduledJob): string {
   const { owedSince, coveredUntil, missed, ahead } = job.schedule
   if (job.heldCount > 0)
-    return 'it waits for the run in progress, and starts its retry if that fails with attempts left'
+    return 'it waits for the run in progress; if that run fails and has attempts left, the trigger only starts its retry'
   const [retried, failed] = [retriedSpanOf(job), job.failedSpans?.[0]]
   if (retried !== undefined) return `it ends the backoff of the span ${spanText(retried)}`
   if (failed !== undefined)
