@@ -3,6 +3,7 @@ package leasehold
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
@@ -135,6 +136,12 @@ func (l *Lease) await(ctx context.Context, pending *pendingRenewal) *Error {
 		return endedError(ctx, nil)
 	}
 	return cmp.Or(l.ended, pending.err)
+}
+
+func (l *Lease) isRenewalError(err error) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.renewalErr != nil && errors.Is(err, l.renewalErr)
 }
 
 // start makes the lease follow its clock. cancelWork, if there is one, is called when it ends.

@@ -245,6 +245,36 @@ func TestWork(t *testing.T) {
 			return ctx.Err()
 		}), failed)
 	})
+	for cause, renewal := range map[string]reply{
+		"no reply":             noReply,
+		"a refused connection": cutReply,
+		"no quorum":            noQuorum,
+		"overload":             rejection(503, "OVERLOADED", nil),
+		"a rejected key":       rejection(401, "UNAUTHENTICATED", nil),
+		"slow replies":         success(object{"token": 7, "remainingMs": 10_000}).delayed(1500 * time.Millisecond),
+	} {
+		for _, onUse := range []bool{false, true} {
+			virtual(t, "a leader that returns the error of Ensure campaigns again after "+cause, func(t *testing.T, c *testCluster) {
+				c.on("renew", always(renewal))
+				terms := 0
+				same(t, "error", c.Lead(within(t, time.Hour), "n", LeadOptions{RenewOnUse: onUse}, func(ctx context.Context, lease *Lease) error {
+					for terms++; terms < 3; advance(time.Second) {
+						if err := lease.Ensure(ctx, 8*time.Second); err != nil {
+							return errors.Join(errors.New("cannot do the step"), err)
+						}
+					}
+					return failed
+				}), failed)
+			})
+		}
+	}
+	virtual(t, "a leader campaigns again if its work's own call finds the cluster unavailable", func(t *testing.T, c *testCluster) {
+		c.on("take", always(noQuorum))
+		same(t, "error", errors.Is(c.Lead(within(t, time.Minute), "n", LeadOptions{}, func(ctx context.Context, _ *Lease) error {
+			return errorOf(c.Admit(ctx, "q", Take{}))
+		}), context.DeadlineExceeded), true)
+		between(t, "campaigns", len(c.sent("acquire")), 2, 60)
+	})
 	virtual(t, "an abandoned acquire is canceled under its key", func(t *testing.T, c *testCluster) {
 		c.on("acquire", always(rejection(409, "STILL_WAITING", nil).delayed(time.Second)))
 		fails(t, errorOf(c.Acquire(within(t, 4500*time.Millisecond), "n", AcquireOptions{})), ErrHeld, context.DeadlineExceeded)

@@ -86,7 +86,7 @@ func denialOf(t *taking, p *problem) rejectionBody {
 // rejectUndecided gives the details of the failure only to the log, because anyone can read the response.
 func (l *limit) rejectUndecided(w http.ResponseWriter, err *Error) {
 	r := rejectionBody{Status: 503, Code: err.Code, Detail: "cannot check the rate limit " + l.quota}
-	warning := "the rate limit rejects requests"
+	warning := "the rate limit rejects requests for " + err.Code // A new cause gets its own warning.
 	switch {
 	case err.isOutage():
 		r.Code, r.Title, r.Detail = "NO_QUORUM", "Rate limiter unavailable", r.Detail+" right now"

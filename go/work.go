@@ -37,7 +37,8 @@ type LeaseOptions struct {
 type LeadOptions struct {
 	// TTL is how long a crashed leader blocks its successor. The default is 10 s.
 	TTL time.Duration
-	// LockDelay delays the successor of a leader whose lease has expired or was revoked.
+	// LockDelay delays the successor of a leader whose lease has expired or was revoked. It does not apply if the work
+	// returns, and the release reaches the cluster first.
 	LockDelay time.Duration
 	// Meta is text that [Client.Get] shows to others, such as the leader's address.
 	Meta string
@@ -72,7 +73,8 @@ func (c *Client) WithLease(ctx context.Context, name string, options LeaseOption
 }
 
 // Lead waits until this process is the leader, also through any outage, and runs work. If the lease is lost, it waits
-// for work to return, and campaigns again. Otherwise it releases the lease, and returns the work's result.
+// for work to return, and campaigns again. It also does so if work returns [ErrUnavailable], or the error of a renewal
+// from [Lease.Ensure] or [Lease.Renew]. Otherwise it releases the lease, and returns the work's result.
 //
 // If ctx ends, so does the work's context. The lease is still renewed until the work returns. Lead then returns the
 // work's error, or else ctx.Err().
@@ -99,6 +101,12 @@ func (c *Client) Lead(ctx context.Context, name string, options LeadOptions, wor
 			isDone = err == nil && lease.Remaining() > 0
 			return err
 		})
+		// A renewal fails just before the lease expires, so the work can see an outage before the loss.
+		if loss == nil && ctx.Err() == nil && (errors.Is(workErr, ErrUnavailable) || lease.isRenewalError(workErr)) {
+			c.log("gave up the leadership", name, workErr)
+			sleep(ctx, time.Second)
+			continue
+		}
 		if loss == nil {
 			return cmp.Or(workErr, ctx.Err())
 		}
