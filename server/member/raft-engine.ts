@@ -52,7 +52,7 @@ export class RaftEngine implements Engine {
     if (this.#cluster !== null) return bootstrapWithPeers(disk, this.#cluster)
     if (mayBootstrap !== false) return bootstrapAlone(disk, memberId, peering.advertised, random)
     throw new PeeringError(
-      'the directory is empty and --bootstrap is never, but no cluster can reach this member: give --postgres, --etcd, --cluster or --peer-listen',
+      'the directory is empty and --bootstrap is never, but no cluster can reach this member: give --postgres, --etcd, --cluster or --peer-listen. If this is a single server that has lost its data, run "leasehold restore". For its first start, omit --bootstrap never',
     )
   }
 
