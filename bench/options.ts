@@ -35,8 +35,6 @@ export interface PublishOptions {
   readonly measure: boolean
   /** Keeps the usable scenarios of the saved results, and measures only the others. */
   readonly resume: boolean
-  /** Selects the table on scaling, instead of all other figures. */
-  readonly scaling: boolean
   /** Overrides the planned length of every load, for a trial. */
   readonly seconds: number | undefined
   readonly shrink: number
@@ -57,11 +55,11 @@ export class UsageError extends Error {
 export function usage(scenarios: readonly (readonly [string, string])[]): string {
   return [
     'Usage: npm run bench -- SCENARIO [--seconds S] [--count N] [--only REGEXP] [--against CLONE] [--repeats N] [--json FILE] [--markdown FILE] [--members 1 or 3] [--assert] [--profile DIR] [--shrink N] [--skip-peers]',
-    '       npm run bench -- --publish [--resume] [--scaling] [--json FILE] [--seconds S] [--shrink N] [--skip-peers]',
-    '       npm run bench -- --render [--scaling] [--json FILE]',
+    '       npm run bench -- --publish [--resume] [--json FILE] [--seconds S] [--shrink N] [--skip-peers]',
+    '       npm run bench -- --render [--json FILE]',
     '       npm run bench -- --compare FILE FILE',
     '',
-    ...scenarios.map(([name, about]) => `  ${name.padEnd(13)} ${about}`),
+    ...scenarios.map(([name, about]) => `  ${name.padEnd(17)} ${about}`),
     '',
     `--seconds S      measured seconds per load (default ${BENCH.secondsDefault}), after a warm-up`,
     '--count N        number of keys in "subscribers" (default 1000000)',
@@ -78,7 +76,6 @@ export function usage(scenarios: readonly (readonly [string, string])[]): string
     '--publish        measure the figures of docs/performance.md and the README, and rewrite their tables and charts',
     '--resume         measure only the scenarios that the last --publish missed, or that made it refuse',
     '--render         rewrite them from the results that --publish saved (default bench/results/published.json)',
-    '--scaling        publish or render only the table on scaling, which has its own run (bench/results/scaling.json)',
     '--compare        print the figures of two JSON files side by side',
   ].join('\n')
 }
@@ -117,7 +114,6 @@ const FLAGS = {
   render: { type: 'boolean' },
   compare: { type: 'boolean' },
   resume: { type: 'boolean' },
-  scaling: { type: 'boolean' },
   'skip-peers': { type: 'boolean' },
   help: { type: 'boolean' },
 } as const
@@ -127,8 +123,8 @@ const WITH_ROWS = ['features', 'fairness', 'totals', 'load', 'go']
 
 /** The other flags that each mode accepts. */
 const MODE_FLAGS: Readonly<Record<'publish' | 'render' | 'compare', readonly string[]>> = {
-  publish: ['json', 'seconds', 'shrink', 'skip-peers', 'scaling', 'resume'],
-  render: ['json', 'scaling'],
+  publish: ['json', 'seconds', 'shrink', 'skip-peers', 'resume'],
+  render: ['json'],
   compare: [],
 }
 
@@ -182,14 +178,12 @@ export function parseOptions(
       ? scenarioProblems(positionals, scenarios)
       : modeProblems(mode, Object.keys(values), positionals)),
   )
-  const scaling = values.scaling !== undefined
-  if (scaling && mode === undefined) problems.push('--scaling: needs --publish or --render')
   const resume = values.resume !== undefined
   if (resume && mode === undefined) problems.push('--resume: needs --publish')
   const members = text('members')
   if (members !== undefined && members !== '1' && members !== '3')
     problems.push(`--members: expects 1 or 3, got "${members}"`)
-  for (const flag of ['assert', 'publish', 'render', 'compare', 'resume', 'scaling', 'skip-peers'])
+  for (const flag of ['assert', 'publish', 'render', 'compare', 'resume', 'skip-peers'])
     if (typeof values[flag] === 'string') problems.push(`--${flag}: takes no value`)
 
   const seconds = parseNumber(text('seconds'), 'seconds', [0.1, BENCH.secondsMax, false], problems)
@@ -208,7 +202,7 @@ export function parseOptions(
   if (problems.length > 0) throw new UsageError(problems.join('\n'))
   if (mode === 'compare') return { compare: [positionals[0]!, positionals[1]!] }
   const common = { shrink: shrink ?? 1, skipPeers: values['skip-peers'] === true, json }
-  if (mode !== undefined) return { measure: mode === 'publish', resume, scaling, seconds, ...common }
+  if (mode !== undefined) return { measure: mode === 'publish', resume, seconds, ...common }
   return {
     scenario: positionals[0]!,
     seconds: seconds ?? BENCH.secondsDefault,

@@ -45,7 +45,7 @@ export function throughputFigures(rounds: readonly ScalingRound[], base: readonl
 }
 
 /** The name of a member's CPU figure. `at` counts from 0 through the members of all clusters. */
-export const memberFigure = (at: number): string => `member ${at + 1}, share of its CPU limit`
+const memberFigure = (at: number): string => `member ${at + 1}, share of its CPU limit`
 
 /** Who used the CPU, averaged over the rounds. Leadership can move, so a cluster's members are listed busiest first. */
 export function bottleneckFigures(rounds: readonly ScalingRound[], budget: CpuBudget): Figure[] {

@@ -1,26 +1,21 @@
-/** Renders the generated regions of the performance page and the two READMEs, and the charts. To add a table, add an entry to REGIONS. */
+/** Renders the generated regions of the performance page and the README, and the chart. To add a table, add an entry to REGIONS. */
 import { etcd } from '../competitors/etcd.js'
 import { isLeasehold, leaseholdCluster, leaseholdOnEtcd } from '../competitors/leasehold.js'
 import { zookeeper } from '../competitors/zookeeper.js'
-import { type BarPanel, renderBars } from '../report/bar-chart.js'
 import { caveats, formatNumber, markdownTable } from '../report/report.js'
 import { renderSvg } from '../report/svg-chart.js'
 import { GOODPUT_CHART } from '../scenarios/overload-charts.js'
-import { FIXED_RATE_PER_S } from '../scenarios/peers.js'
+import { ON_POSTGRES } from '../scenarios/postgres.js'
 import {
-  allowancesTables,
-  cpuTable,
-  gatewayCpuTable,
+  allowancesTable,
   librariesTable,
-  lockRatiosTable,
-  postgresTable,
-  rateLimitsTable,
+  redisTable,
+  replicatedLocksTable,
   summaryTable,
   takesTable,
 } from './ratio-tables.js'
 import { problemsOf } from './refusals.js'
 import { figureOf, hasFigure, MissingScenario, type Results, scenarioOf } from './results.js'
-import { scalingTable } from './scaling-table.js'
 
 /** Returns a formatted figure. */
 type Cell = (scenario: string, figure: string) => string
@@ -28,8 +23,11 @@ type Region = (cell: Cell, results: Results) => string
 
 const CLUSTER = leaseholdCluster.name
 const ON_ETCD = leaseholdOnEtcd.name
-const FAILOVER_SCENARIOS: Readonly<Record<string, string>> = { [CLUSTER]: 'failover', [ON_ETCD]: 'etcd-failover' }
-const FIXED_RATE = `${formatNumber(FIXED_RATE_PER_S)}/s`
+const FAILOVER_SCENARIOS: Readonly<Record<string, string>> = {
+  [ON_POSTGRES]: 'postgres-failover',
+  [ON_ETCD]: 'etcd-failover',
+  [CLUSTER]: 'failover',
+}
 
 /** A table with one row for each lock service. */
 function serviceTable({ services }: Results, head: readonly string[], row: (service: string) => string[]): string {
@@ -49,8 +47,8 @@ function warning(results: Results): string[] {
   return problems.length === 0 ? [] : [`**Some figures are unreliable:** ${problems.join('. Also, ')}.`, '']
 }
 
-/** When and where the results were measured. The disk's speed is from the baseline of `scenario`. */
-function runLines(results: Results, scenario: string): string[] {
+/** When and where the results were measured. */
+function runLines(results: Results): string[] {
   const { at, command, durationS, machine, services, postgres, libraries = [], busyCores } = results
   const versions = [
     `Node ${machine.node}`,
@@ -58,7 +56,7 @@ function runLines(results: Results, scenario: string): string[] {
     postgres ?? [],
     libraries,
   ].flat()
-  const { syncedBatchMs } = scenarioOf(results, scenario).raw
+  const { syncedBatchMs } = scenarioOf(results, 'peers').raw
   return [
     `- Run: \`${command}\`, ${at.slice(0, 10)}, ${Math.round(durationS)} s, revision ${machine.revision}`,
     `- Hardware: ${machine.cores} cores (${machine.cpu}), ${Math.round(machine.memoryMB / 1_000)} GB, ${formatNumber(syncedBatchMs)} ms per synced write`,
@@ -71,31 +69,10 @@ function runLines(results: Results, scenario: string): string[] {
   ]
 }
 
-const setup: Region = (_, results) => [...warning(results), ...runLines(results, 'peers')].join('\n')
-
-const scaling: Region = (_, results) =>
-  [...warning(results), scalingTable(results), ...runLines(results, 'scale')].join('\n')
-
-const throughput: Region = (cell, results) =>
-  serviceTable(results, ['Cycles/s, 64 in flight', 'Cycles/s, 512 in flight', 'Renewals/s'], (service) =>
-    ['cycles, 64 in flight', 'cycles, 512 in flight', 'renewals, 512 in flight'].map((load) => {
-      const name = `${service}: ${load}`
-      if (load.startsWith('renewals') && !hasFigure(results, 'peers', name)) return '-'
-      return `${cell('peers', name)} (${Math.round(figureOf(results, 'peers', `${name}, driver CPU`))}%)`
-    }),
-  )
+const setup: Region = (_, results) => [...warning(results), ...runLines(results)].join('\n')
 
 const libraries: Region = (cell, results) =>
-  `${librariesTable(results)}\n\nChecking a held lease with \`remainingMs()\` is local and takes ${cell('check', 'remainingMs()')} ns. ` +
-  `A local rate-limit decision with \`tryTake()\` takes ${cell('quota', 'tryTake()')} ns.`
-
-const latencies: Region = (cell, results) =>
-  serviceTable(results, ['Lone, at the leader', 'Lone, at a follower', 'Lone, cold', `At ${FIXED_RATE}`], (service) =>
-    ['cycles, 1 in flight', 'cycles at a follower, 1 in flight', 'cold cycles', 'cycles, open loop'].map((load) => {
-      const name = `${service}: ${load}`
-      return load.includes('follower') && !hasFigure(results, 'peers', name) ? '-' : latency(cell, 'peers', name)
-    }),
-  )
+  `${librariesTable(results)}\n\nChecking a held lease with \`remainingMs()\` needs no network call, and takes ${cell('check', 'remainingMs()')} ns.`
 
 const FAULTS = ['killed', 'paused']
 
@@ -118,7 +95,10 @@ const failover: Region = (cell) => {
   return markdownTable(
     ['Service', 'Client at', 'Leader killed, median/worst ms', 'Leader paused, median/worst ms'],
     [
-      ...[ON_ETCD, CLUSTER].flatMap((service) => [row(service, 'the leader'), row(service, 'a follower', 'follower')]),
+      ...Object.keys(FAILOVER_SCENARIOS).flatMap((service) => [
+        row(service, 'the leader'),
+        row(service, 'a follower', 'follower'),
+      ]),
       ...[etcd, zookeeper].map(({ name }) => row(name, 'every member')),
     ],
   )
@@ -144,11 +124,10 @@ const gateway: Region = (cell, results) => {
   const rows = PROXY_STEPS.filter(([, step]) => hasFigure(results, 'gateway', `added by ${step}, leader, p50`)).map(
     ([proxy, step]) => [proxy, ...ROLES.map(([role]) => latency(cell, 'gateway', `added by ${step}, ${role}`))],
   )
-  return [
-    gatewayCpuTable(results),
-    '',
-    markdownTable(['Added latency with one request in flight, p50/p99 ms', ...ROLES.map(([, where]) => where)], rows),
-  ].join('\n')
+  return markdownTable(
+    ['Added latency with one request in flight, p50/p99 ms', ...ROLES.map(([, where]) => where)],
+    rows,
+  )
 }
 
 /** The README's table, which repeats figures of the page. */
@@ -156,17 +135,13 @@ const summary: Region = (_, results) => [...warning(results), summaryTable(resul
 
 const REGIONS: Readonly<Record<string, Region>> = {
   setup,
-  throughput,
-  'lock-ratios': (_, results) => lockRatiosTable(results),
-  latency: latencies,
-  libraries,
-  cpu: (_, results) => cpuTable(results),
-  allowances: (_, results) => allowancesTables(results),
+  'replicated-locks': (_, results) => replicatedLocksTable(results),
+  allowances: (_, results) => allowancesTable(results),
   failover,
-  memory,
-  postgres: (_, results) => postgresTable(results),
-  'rate-limits': (_, results) => rateLimitsTable(results),
+  redis: (_, results) => redisTable(results),
+  libraries,
   takes: (_, results) => takesTable(results),
+  memory,
   gateway,
 }
 
@@ -205,7 +180,6 @@ function render(page: string, regions: typeof REGIONS, results: Results): string
 }
 
 export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results)
-export const renderScaling = (page: string, results: Results): string => render(page, { scaling }, results)
 export const renderReadme = (page: string, results: Results): string => render(page, { summary }, results)
 
 function goodputChart(results: Results): string {
@@ -214,32 +188,8 @@ function goodputChart(results: Results): string {
   return renderSvg(goodput)
 }
 
-function comparisonChart(results: Results): string {
-  const panel = (title: string, scenario: string, figure: string): BarPanel => ({
-    title,
-    bars: results.services.map(({ name }) => ({
-      name,
-      value: figureOf(results, scenario, `${name}: ${figure}`),
-      highlighted: isLeasehold(name),
-    })),
-  })
-  return renderBars('Lock throughput, latency and memory by service', [
-    panel('Lock cycles per second, 512 in flight (higher is better)', 'peers', 'cycles, 512 in flight'),
-    panel('Lone cycle at the leader, median ms (lower is better)', 'peers', 'cycles, 1 in flight, p50'),
-    panel(
-      `MB per member with ${formatNumber(figureOf(results, 'memory', 'locks'))} locks (lower is better)`,
-      'memory',
-      'locks held',
-    ),
-  ])
-}
-
 /** Returns the SVG charts by file name, except those that the run has no figures for. */
 export function renderCharts(results: Results): ReadonlyMap<string, string> {
-  return new Map(
-    Object.entries({ 'goodput.svg': goodputChart, 'comparison.svg': comparisonChart }).flatMap(([name, chart]) => {
-      const svg = unlessMissing(() => chart(results))
-      return svg === null ? [] : [[name, svg]]
-    }),
-  )
+  const svg = unlessMissing(() => goodputChart(results))
+  return new Map(svg === null ? [] : [['goodput.svg', svg]])
 }

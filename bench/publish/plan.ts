@@ -1,4 +1,4 @@
-/** The scenarios of a published run. They take 40 to 50 minutes on two idle cores. */
+/** The scenarios of a published run. They take about 40 minutes on two idle cores. */
 
 export interface PlannedStep {
   readonly scenario: string
@@ -13,17 +13,14 @@ export const PLAN: readonly PlannedStep[] = [
   { scenario: 'libraries', seconds: 2, repeats: 3 },
   { scenario: 'postgres', seconds: 2, repeats: 3 },
   { scenario: 'takes', seconds: 2, repeats: 3 },
-  { scenario: 'quota', seconds: 2, repeats: 3 },
   { scenario: 'allowance', seconds: 2.5, repeats: 3 },
   { scenario: 'gateway', seconds: 2, repeats: 3 },
   { scenario: 'memory', seconds: 1 },
   { scenario: 'check', seconds: 1 },
   // Five failovers of each kind.
+  { scenario: 'postgres-failover', seconds: 1, shrink: 4 },
   { scenario: 'failover', seconds: 1, shrink: 4 },
   { scenario: 'etcd-failover', seconds: 1, shrink: 4 },
   { scenario: 'peer-failover', seconds: 1, shrink: 4 },
   { scenario: 'overload', seconds: 3 },
 ]
-
-/** The run of `--scaling`, which takes about 5 minutes. */
-export const SCALING_PLAN: readonly PlannedStep[] = [{ scenario: 'scale', seconds: 12 }]

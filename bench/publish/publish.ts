@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { hasNginx } from '#system/nginx.js'
-import type { Competitor } from '../competitors/competitor.js'
 import { etcd } from '../competitors/etcd.js'
 import { COMPETITORS } from '../competitors/index.js'
 import { nodeLibraryVersions } from '../libraries/peers.js'
@@ -18,76 +17,35 @@ import { runIsolated, type ScenarioRequest } from '../system/isolate.js'
 import { postgresUnavailable, postgresVersion } from '../system/postgres-server.js'
 import { aimsText } from './aims.js'
 import { BUSY_CORES, sampleBusyCores, waitForIdle } from './idle.js'
-import { renderCharts, renderPage, renderReadme, renderScaling } from './page.js'
-import { PLAN, type PlannedStep, SCALING_PLAN } from './plan.js'
+import { renderCharts, renderPage, renderReadme } from './page.js'
+import { PLAN } from './plan.js'
 import { problemsOf, Refusal, usableScenarios, wrongEtcd, wrongNode } from './refusals.js'
 import { type Results, readReport } from './results.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PAGE = join(ROOT, 'docs/performance.md')
 const README = join(ROOT, 'README.md')
-const BENCH_README = join(ROOT, 'bench/README.md')
 const IMAGES = join(ROOT, 'docs/images')
 /** Ignored by git. */
-const RESULTS = join(ROOT, 'bench/results')
-
-/** Figures that are measured in one run, and the files that show them. */
-interface Publication {
-  /** Follows `--publish` in the command that measures it. */
-  readonly flag: string
-  readonly resultsFile: string
-  readonly plan: readonly PlannedStep[]
-  readonly competitors: readonly Competitor[]
-  readonly needsNginx: boolean
-  /** Returns the new contents by path. */
-  render(results: Results): Promise<ReadonlyMap<string, string>>
-}
-
-const COMPARISON: Publication = {
-  flag: '',
-  resultsFile: 'published.json',
-  plan: PLAN,
-  competitors: COMPETITORS,
-  needsNginx: true,
-  render: async (results) =>
-    new Map([
-      [PAGE, renderPage(await readFile(PAGE, 'utf8'), results)],
-      [README, renderReadme(await readFile(README, 'utf8'), results)],
-      ...[...renderCharts(results)].map(([name, svg]) => [join(IMAGES, name), svg] as const),
-    ]),
-}
-
-const SCALING: Publication = {
-  flag: ' --scaling',
-  resultsFile: 'scaling.json',
-  plan: SCALING_PLAN,
-  competitors: [etcd],
-  needsNginx: false,
-  render: async (results) => new Map([[BENCH_README, renderScaling(await readFile(BENCH_README, 'utf8'), results)]]),
-}
+const RESULTS = join(ROOT, 'bench/results/published.json')
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const has = (steps: readonly { readonly scenario: string }[], name: string): boolean =>
   steps.some(({ scenario }) => scenario === name)
 const isTrial = ({ seconds, shrink }: PublishOptions): boolean => seconds !== undefined || shrink !== 1
 
-async function checkPrerequisites(
-  { plan, competitors, needsNginx }: Publication,
-  options: PublishOptions,
-): Promise<void> {
+async function checkPrerequisites(options: PublishOptions): Promise<void> {
   const node = isTrial(options)
     ? null
     : wrongNode(process.versions.node, await readFile(join(ROOT, 'Dockerfile'), 'utf8'))
   if (node !== null) throw new Refusal(`${node}\nUse that version, or add --seconds or --shrink for a trial.`)
-  const nginx = !needsNginx || hasNginx() ? null : 'nginx is not on the PATH (Debian: nginx, in /usr/sbin)'
-  const python = has(plan, 'libraries') ? pythonUnavailable() : null
-  const postgres = has(plan, 'postgres') ? postgresUnavailable : null
+  const nginx = hasNginx() ? null : 'nginx is not on the PATH (Debian: nginx, in /usr/sbin)'
   const missing = [
     cpuLimitUnavailable(),
     nginx,
-    python,
-    postgres,
-    ...competitors.map((one) => one.unavailableReason()),
+    pythonUnavailable(),
+    postgresUnavailable,
+    ...COMPETITORS.map((one) => one.unavailableReason()),
   ].filter((why) => why !== null)
   if (missing.length > 0) throw new UsageError(`--publish cannot measure every row:\n${missing.join('\n')}`)
   const oldEtcd = isTrial(options) ? null : wrongEtcd(etcd.version()!)
@@ -104,10 +62,9 @@ function runTwiceAtMost(request: ScenarioRequest): Promise<ScenarioReport | null
 }
 
 /** Saves the results after each scenario, so that a failure loses none. Stops early if the machine is busy. */
-async function measure(publication: Publication, options: PublishOptions, path: string): Promise<Results> {
-  const { flag, plan, competitors } = publication
+async function measure(options: PublishOptions, path: string): Promise<Results> {
   const { seconds, shrink, skipPeers } = options
-  const saved = options.resume ? await readResults(publication, path) : null
+  const saved = options.resume ? await readResults(path) : null
   const current = machineInfo()
   const revisions = new Set([...(saved?.machine.revision.split(', ') ?? []), current.revision])
   const machine = { ...current, revision: [...revisions].join(', ') }
@@ -117,12 +74,12 @@ async function measure(publication: Publication, options: PublishOptions, path: 
   const trial = isTrial(options)
   const trialFlags =
     (seconds === undefined ? '' : ` --seconds ${seconds}`) + (shrink === 1 ? '' : ` --shrink ${shrink}`)
-  const services = competitors.map((one) => ({ name: one.name, version: one.version() }))
-  const libraries = has(plan, 'libraries') ? [...nodeLibraryVersions(), pythonVersions()] : []
-  const command = `npm run bench -- --publish${flag}${trialFlags}${skipPeers ? ' --skip-peers' : ''}`
+  const services = COMPETITORS.map((one) => ({ name: one.name, version: one.version() }))
+  const libraries = [...nodeLibraryVersions(), pythonVersions()]
+  const command = `npm run bench -- --publish${trialFlags}${skipPeers ? ' --skip-peers' : ''}`
   if (saved !== null && saved.command !== command)
     throw new UsageError(`cannot resume ${path}: it is from \`${saved.command}\`. Use the same flags`)
-  const postgres = has(plan, 'postgres') ? postgresVersion() : undefined
+  const postgres = postgresVersion()
   const scenarios = saved === null ? [] : trial ? [...saved.scenarios] : usableScenarios(saved)
   const checkIdle = (): Promise<number> => (trial ? sampleBusyCores() : waitForIdle())
   const busyCores = [...(saved?.busyCores.filter((cores) => cores <= BUSY_CORES) ?? []), await checkIdle()]
@@ -143,10 +100,10 @@ async function measure(publication: Publication, options: PublishOptions, path: 
   await mkdir(dirname(path), { recursive: true })
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-'))
   try {
-    for (const [i, step] of plan.entries()) {
+    for (const [i, step] of PLAN.entries()) {
       if (!trial && busyCores.at(-1)! > BUSY_CORES) break
       if (has(scenarios, step.scenario)) continue
-      print(`[${i + 1}/${plan.length}] ${step.scenario}, at ${Math.round(elapsedS())} s`)
+      print(`[${i + 1}/${PLAN.length}] ${step.scenario}, at ${Math.round(elapsedS())} s`)
       const run = {
         seconds: seconds ?? step.seconds,
         shrink: shrink * (step.shrink ?? 1),
@@ -169,17 +126,21 @@ async function measure(publication: Publication, options: PublishOptions, path: 
   return results()
 }
 
-async function readResults({ flag }: Publication, path: string): Promise<Results> {
+async function readResults(path: string): Promise<Results> {
   const results = (await readReport(path)) as Results
-  if (results.command?.includes(SCALING.flag) !== (flag === SCALING.flag))
-    throw new UsageError(`cannot use ${path}: it is not from --publish${flag}. Run that first`)
+  if (results.command === undefined)
+    throw new UsageError(`cannot use ${path}: it is not from --publish. Run that first`)
   return results
 }
 
-async function render(publication: Publication, path: string): Promise<void> {
-  const results = await readResults(publication, path)
+async function render(path: string): Promise<void> {
+  const results = await readResults(path)
   if (results.skipPeers) throw new UsageError(`cannot render ${path}: it is from a run with --skip-peers`)
-  const files = await publication.render(results)
+  const files = new Map([
+    [PAGE, renderPage(await readFile(PAGE, 'utf8'), results)],
+    [README, renderReadme(await readFile(README, 'utf8'), results)],
+    ...[...renderCharts(results)].map(([name, svg]) => [join(IMAGES, name), svg] as const),
+  ])
   await mkdir(IMAGES, { recursive: true })
   for (const [file, text] of files) {
     await writeFile(file, text)
@@ -189,17 +150,16 @@ async function render(publication: Publication, path: string): Promise<void> {
 
 /** Throws Refusal instead of publishing unreliable figures, unless the run is a trial. */
 export async function publish(options: PublishOptions): Promise<void> {
-  const publication = options.scaling ? SCALING : COMPARISON
-  const path = options.json ?? join(RESULTS, publication.resultsFile)
-  if (!options.measure) return render(publication, path)
-  await checkPrerequisites(publication, options)
-  const results = await measure(publication, options, path)
+  const path = options.json ?? RESULTS
+  if (!options.measure) return render(path)
+  await checkPrerequisites(options)
+  const results = await measure(options, path)
   if (results.scenarios.length > 0) {
-    if (!options.scaling) print(aimsText([results]))
+    print(aimsText([results]))
     for (const warning of results.scenarios.flatMap(caveats)) print(`Warning: ${warning}.`)
     print(`measured for ${Math.round(results.durationS)} s; wrote ${path}`)
   }
-  const missing = publication.plan.filter(({ scenario }) => !has(results.scenarios, scenario))
+  const missing = PLAN.filter(({ scenario }) => !has(results.scenarios, scenario))
   const problems = [
     ...(results.trial ? [] : problemsOf(results)),
     ...missing.map(({ scenario }) => `${scenario} was not measured`),
@@ -208,5 +168,5 @@ export async function publish(options: PublishOptions): Promise<void> {
     throw new Refusal(
       `${problems.join('\n')}\nOn an idle machine, add --resume to measure only what is missing or unreliable.`,
     )
-  if (!options.skipPeers) await render(publication, path)
+  if (!options.skipPeers) await render(path)
 }

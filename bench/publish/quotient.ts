@@ -9,11 +9,11 @@ export interface Quotient {
   readonly ratio: string
 }
 
-export const twoDigits = (value: number): string =>
+const twoDigits = (value: number): string =>
   value.toLocaleString('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
 
 /** Divides the figures as `formatNumber` rounds them. */
-export const printedQuotient = (dividend: number, divisor: number): number =>
+const printedQuotient = (dividend: number, divisor: number): number =>
   Number(dividend.toPrecision(3)) / Number(divisor.toPrecision(3))
 
 /** The figures of the start with the median ratio, and the range over all starts. */

@@ -25,7 +25,7 @@ export interface Chart {
   readonly marks?: readonly { readonly at: number; readonly name: string }[]
 }
 
-export const WIDTH = 760
+const WIDTH = 760
 const HEIGHT = 400
 const [LEFT, RIGHT, BOTTOM] = [76, 36, 52]
 const TITLE_Y = 24
@@ -53,7 +53,7 @@ const STYLE = [
 ].join('')
 
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
-export const escapeXml = (text: string): string => text.replace(/[&<>"]/g, (sign) => ESCAPES[sign]!)
+const escapeXml = (text: string): string => text.replace(/[&<>"]/g, (sign) => ESCAPES[sign]!)
 const short = (place: number): string => String(Math.round(place * 100) / 100)
 const number = (value: number): string => value.toLocaleString('en-US', { maximumSignificantDigits: 6 })
 
@@ -166,7 +166,7 @@ export function renderSvg({ title, x: xAxis, y: yAxis, lines, marks = [] }: Char
 }
 
 /** Wraps the elements in an SVG document with the common style and background. */
-export function svgDocument(title: string, height: number, elements: readonly string[]): string {
+function svgDocument(title: string, height: number, elements: readonly string[]): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img">`,
     `<title>${escapeXml(title)}</title><style>${STYLE}</style>`,

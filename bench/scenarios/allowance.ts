@@ -18,7 +18,7 @@ const KEYS = 100_000
 const IN_FLIGHT = 512
 
 export const ALLOWANCE_TAKES = `takes, ${IN_FLIGHT} in flight`
-export const ALLOWANCE_SERVICES = {
+const ALLOWANCE_SERVICES = {
   onRaft: leaseholdCluster.name,
   onEtcd: leaseholdOnEtcd.name,
   single: leaseholdSingle.name,
@@ -62,8 +62,8 @@ export const allowance: Scenario = {
   async run(bench) {
     const keys = Math.ceil(KEYS / bench.shrink)
     const loads: CheckedLoad[] = []
-    for (const name of [onRaft, ...(isInstalled(bench, leaseholdOnEtcd) ? [onEtcd] : []), single])
-      loads.push(await startLeasehold(bench, name, keys))
+    const replicated = bench.publishedOnly ? [] : [onRaft, ...(isInstalled(bench, leaseholdOnEtcd) ? [onEtcd] : [])]
+    for (const name of [...replicated, single]) loads.push(await startLeasehold(bench, name, keys))
     if (isInstalled(bench, redis))
       for (const name of [deduplicating, plain]) loads.push(await startRedis(bench, name, keys))
     const figures = await compare(bench, { workload: ALLOWANCE_TAKES, loads, pairs: Object.values(ALLOWANCE_PAIRS) })

@@ -11,8 +11,10 @@ import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
+import { PostgresServer, postgresUnavailable } from '../system/postgres-server.js'
 import type { ServerProcess } from '../system/server.js'
 import { skipIfUnavailable } from './notes.js'
+import { startOnPostgres } from './postgres.js'
 
 const FAILOVERS = 20
 const CLIENTS = 8
@@ -182,6 +184,14 @@ export const failover: Scenario = {
   },
 }
 
+async function measureOnStore(bench: Bench, cluster: Cluster): Promise<Figure[]> {
+  bench.note(METHOD)
+  return [
+    ...figures('leader killed', await measureGaps(bench, cluster, killLeader, 'kill'), 400, 1_000),
+    ...figures('leader paused', await measureGaps(bench, cluster, pauseLeader, 'pause'), 800, 2_000),
+  ]
+}
+
 export const etcdFailover: Scenario = {
   name: 'etcd-failover',
   about: `the leader of a cluster on etcd is killed and paused, ${FAILOVERS} times each, while clients write`,
@@ -189,11 +199,16 @@ export const etcdFailover: Scenario = {
   members: 3,
   async run(bench) {
     if (skipIfUnavailable(bench, etcd.unavailableReason())) return []
-    const cluster = await bench.startClusterOnEtcd()
-    bench.note(METHOD)
-    return [
-      ...figures('leader killed', await measureGaps(bench, cluster, killLeader, 'kill'), 400, 1_000),
-      ...figures('leader paused', await measureGaps(bench, cluster, pauseLeader, 'pause'), 800, 2_000),
-    ]
+    return measureOnStore(bench, await bench.startClusterOnEtcd())
+  },
+}
+
+export const postgresFailover: Scenario = {
+  name: 'postgres-failover',
+  about: `the leader of two members on PostgreSQL is killed and paused, ${FAILOVERS} times each, while clients write`,
+  repeats: 1,
+  async run(bench) {
+    if (skipIfUnavailable(bench, postgresUnavailable)) return []
+    return measureOnStore(bench, await startOnPostgres(bench, bench.own(await PostgresServer.start())))
   },
 }

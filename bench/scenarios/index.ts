@@ -2,7 +2,7 @@
 import type { Scenario } from '../scenario.js'
 import { allowance } from './allowance.js'
 import { check } from './check.js'
-import { etcdFailover, failover } from './failover.js'
+import { etcdFailover, failover, postgresFailover } from './failover.js'
 import { fairness } from './fairness.js'
 import { features } from './features.js'
 import { gateway } from './gateway.js'
@@ -50,6 +50,7 @@ export const SCENARIOS: readonly Scenario[] = [
   gateway,
   shards,
   etcdFailover,
+  postgresFailover,
   onPostgres,
   usageTable,
   peerFailover,

@@ -20,19 +20,18 @@ import type { Bench, Scenario } from '../scenario.js'
 import { isInstalled } from './notes.js'
 
 /** Cycles per second in the open loop: a rate that every service sustains. */
-export const FIXED_RATE_PER_S = 1_000
+const FIXED_RATE_PER_S = 1_000
 const IN_FLIGHT_MAX = 512
 const COLD_CYCLES = 1_000
 /** The saturating load runs this many times longer than the others, so that a round spans several slow cycles. */
 const SATURATED_FACTOR = 2.5
 
-export const ON_ETCD_PAIR: Pair = [leaseholdOnEtcd.name, etcd.name]
-export const LOCK_PAIRS: readonly Pair[] = [
-  [leaseholdSingle.name, redis.name],
-  ON_ETCD_PAIR,
-  [leaseholdCluster.name, etcd.name],
-  [leaseholdCluster.name, zookeeper.name],
-]
+/** Each service is in one pair, so that a published load has one figure for it. */
+export const LOCK_PAIRS = {
+  onEtcd: [leaseholdOnEtcd.name, etcd.name],
+  onRaft: [leaseholdCluster.name, zookeeper.name],
+  single: [leaseholdSingle.name, redis.name],
+} as const satisfies Record<string, Pair>
 
 interface Service {
   readonly name: string
@@ -56,7 +55,7 @@ async function measureWarm(bench: Bench, services: readonly Service[]): Promise<
   const measure = (workload: string, loads: readonly Load[], length = seconds): Promise<Figure[]> =>
     underOneLeader(bench, workload, clusters, async () => {
       for (const { cluster } of services) await cluster.followLeader?.()
-      return compare({ seconds: length, progress }, { workload, loads, pairs: LOCK_PAIRS })
+      return compare({ seconds: length, progress }, { workload, loads, pairs: Object.values(LOCK_PAIRS) })
     })
   const closed = async (
     what: string,
@@ -85,13 +84,17 @@ async function measureWarm(bench: Bench, services: readonly Service[]): Promise<
       run: (window) => openLoop({ unit: cycles, ratePerS: FIXED_RATE_PER_S, inFlightMax: IN_FLIGHT_MAX, ...window }),
     }),
   )
-  return [
+  const published = [
     ...(await measure(`cycles, ${IN_FLIGHT_MAX} in flight`, saturated, SATURATED_FACTOR * seconds)),
     ...(await closed('cycles', 64, ({ cycles }) => cycles)),
-    ...(await measure('cycles, open loop', open)),
     ...(await closed('cycles', 1, ({ cycles }) => cycles)),
-    ...(await closed('cycles at a follower', 1, ({ cluster }) => cluster.followerCycles?.('follower'))),
     ...(await closed('renewals', IN_FLIGHT_MAX, ({ cluster }) => cluster.renewals(IN_FLIGHT_MAX))),
+  ]
+  if (bench.publishedOnly) return published
+  return [
+    ...published,
+    ...(await measure('cycles, open loop', open)),
+    ...(await closed('cycles at a follower', 1, ({ cluster }) => cluster.followerCycles?.('follower'))),
   ]
 }
 
@@ -120,7 +123,7 @@ export const peers: Scenario = {
     for (const competitor of COMPETITORS.filter((one) => isInstalled(bench, one))) {
       const service = await start(bench, competitor)
       services.push(service)
-      figures.push(...(await measureCold(bench, service)))
+      if (!bench.publishedOnly) figures.push(...(await measureCold(bench, service)))
     }
     figures.push(...(await measureWarm(bench, services)))
     bench.note(

@@ -1,7 +1,6 @@
-/** Measures lock cycles and allowance takes on PostgreSQL, beside the etcd engine and plain tables in the same database. */
+/** Measures lock cycles and allowance takes on PostgreSQL, beside plain tables in the same database. */
 
 import { openSessions } from '#system/wire/session.js'
-import { leaseholdOnEtcd } from '../competitors/leasehold.js'
 import { LockTable } from '../competitors/lock-table.js'
 import { BENCH } from '../limits.js'
 import type { Unit } from '../load/driver.js'
@@ -12,15 +11,13 @@ import { CountedTakes, shortKey } from '../raw/counted-takes.js'
 import { rawCycles } from '../raw/cycles.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import { Cluster, type ClusterOptions, ETCD_NODES } from '../system/cluster.js'
+import { Cluster } from '../system/cluster.js'
 import { PostgresServer, postgresUnavailable } from '../system/postgres-server.js'
-import { isInstalled, skipIfUnavailable } from './notes.js'
+import { skipIfUnavailable } from './notes.js'
 
-const ON_POSTGRES = 'Leasehold on PostgreSQL'
+export const ON_POSTGRES = 'Leasehold on PostgreSQL'
 const PLAIN = 'plain table'
 export const TO_PLAIN_TABLE: Pair = [ON_POSTGRES, PLAIN]
-export const TO_ETCD_ENGINE: Pair = [ON_POSTGRES, leaseholdOnEtcd.name]
-const PAIRS: readonly Pair[] = [TO_ETCD_ENGINE, TO_PLAIN_TABLE]
 const MEMBERS = 2
 /** Few connections suit a hot key, and many let commits share a flush. */
 const POOL_SIZES = [8, 64]
@@ -32,7 +29,8 @@ interface Workload {
   readonly keys: number | null
 }
 
-export const POSTGRES_WORKLOADS: readonly Workload[] = [
+const WORKLOADS: readonly Workload[] = [
+  { name: 'cycles, 512 in flight', inFlight: 512, keys: null },
   { name: 'cycles, 64 in flight', inFlight: 64, keys: null },
   { name: 'takes on 64 keys, 64 in flight', inFlight: 64, keys: 64 },
   { name: 'takes on one key, 64 in flight', inFlight: 64, keys: 1 },
@@ -49,15 +47,18 @@ interface Service {
   check(): Promise<unknown>
 }
 
-async function startLeasehold(bench: Bench, postgres: PostgresServer | null): Promise<Service> {
+export async function startOnPostgres(bench: Bench, { url: postgresUrl }: PostgresServer): Promise<Cluster> {
   const { parent, profile } = bench
-  const engine: Partial<ClusterOptions> = postgres === null ? { onEtcd: true } : { postgresUrl: postgres.url }
-  const cluster = bench.own(await Cluster.start({ parent, profile, members: MEMBERS, network: null, ...engine }))
+  return bench.own(await Cluster.start({ parent, profile, members: MEMBERS, network: null, postgresUrl }))
+}
+
+async function startLeasehold(bench: Bench, postgres: PostgresServer): Promise<Service> {
+  const cluster = await startOnPostgres(bench, postgres)
   const checks: (() => Promise<void>)[] = []
   return {
-    name: postgres === null ? leaseholdOnEtcd.name : ON_POSTGRES,
+    name: ON_POSTGRES,
     cluster,
-    pids: () => [...cluster.pids, ...(postgres?.pids ?? [])],
+    pids: () => [...cluster.pids, ...postgres.pids],
     async unit(prefix, keys) {
       const { url } = await cluster.leader()
       if (keys === null) {
@@ -87,29 +88,28 @@ async function startPlain(bench: Bench, postgres: PostgresServer, connections: n
 
 export const onPostgres: Scenario = {
   name: 'postgres',
-  about: 'lock cycles and allowance takes on PostgreSQL, compared with the etcd engine and with plain tables',
+  about: 'lock cycles and allowance takes on PostgreSQL, compared with plain tables',
   repeats: BENCH.repeats,
   async run(bench) {
     if (skipIfUnavailable(bench, postgresUnavailable)) return []
     const postgres = bench.own(await PostgresServer.start())
     const services = [await startLeasehold(bench, postgres)]
-    if (isInstalled(bench, leaseholdOnEtcd)) services.push(await startLeasehold(bench, null))
     for (const connections of POOL_SIZES) services.push(await startPlain(bench, postgres, connections))
     const figures: Figure[] = []
     const clusters = new Map(services.flatMap(({ name, cluster }) => (cluster ? [[name, cluster]] : [])))
-    for (const [at, { name: workload, inFlight, keys }] of POSTGRES_WORKLOADS.entries()) {
+    for (const [at, { name: workload, inFlight, keys }] of WORKLOADS.entries()) {
       const measure = async (attempt: number): Promise<Figure[]> => {
         const loads: Load[] = []
         // One operation at a time needs only one pool.
         for (const { name, pids, unit } of inFlight === 1 ? services.slice(0, 1 - POOL_SIZES.length) : services)
           loads.push(closedLoad(name, pids(), await unit(`bench/${at}-${attempt}`, keys), inFlight))
-        return compare(bench, { workload, loads, pairs: PAIRS })
+        return compare(bench, { workload, loads, pairs: [TO_PLAIN_TABLE] })
       }
       figures.push(...(await underOneLeader(bench, workload, clusters, measure)))
     }
     for (const { check } of services) await check()
     bench.note(
-      `Each engine has ${MEMBERS} members. PostgreSQL is one server with default settings and no standby; etcd has ${ETCD_NODES} nodes. Recorded usage equaled the admissions in every service.`,
+      `Leasehold has ${MEMBERS} members. PostgreSQL is one server with default settings and no standby. Recorded usage equaled the admissions in every service.`,
     )
     bench.note(
       `The plain table runs one prepared statement for each operation, on ${POOL_SIZES.join(' or ')} connections, whichever is faster. It has no queue, history or deduplication.`,

@@ -25,7 +25,7 @@ const UNLIMITED = { tokens: 1_000_000_000, perMs: 1_000, burst: 1_000_000_000 }
 const PER_KEY = { tokens: 100, perMs: 1_000, burst: 100 }
 const KEYS = [1_000, 1_000_000] as const
 const SLOW_PER_S = 1_000
-export const QUOTA_PAIR: Pair = ['Leasehold', 'Redis']
+const QUOTA_PAIR: Pair = ['Leasehold', 'Redis']
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 

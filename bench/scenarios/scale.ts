@@ -20,12 +20,12 @@ import { Cluster, ETCD_NODES } from '../system/cluster.js'
 import { cpuLimitUnavailable, PERIOD_US } from '../system/cpu-limit.js'
 import { skipIfUnavailable } from './notes.js'
 
-export const CLUSTER_COUNTS = [1, 2, 4] as const
-export const MEMBER_COUNTS = [1, 3] as const
-export const SESSION_LOADS = ['Lock cycles', 'Allowance takes'] as const
-export const HTTP_LOADS = ['HTTP lock cycles', 'HTTP per-key takes', 'HTTP shared takes'] as const
+const CLUSTER_COUNTS = [1, 2, 4] as const
+const MEMBER_COUNTS = [1, 3] as const
+const SESSION_LOADS = ['Lock cycles', 'Allowance takes'] as const
+const HTTP_LOADS = ['HTTP lock cycles', 'HTTP per-key takes', 'HTTP shared takes'] as const
 
-export const rowName = (load: string, count: number, of: 'cluster' | 'member'): string =>
+const rowName = (load: string, count: number, of: 'cluster' | 'member'): string =>
   `${load}, ${count} ${of}${count === 1 ? '' : 's'}`
 
 const KEYS = 10_000

@@ -18,7 +18,7 @@ import type { Bench, Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
 import { isInstalled, skipIfUnavailable } from './notes.js'
 
-export const STAYING = 'admit without the move'
+const STAYING = 'admit without the move'
 export const TO_REDIS: Pair = [CLIENT.admit, CLIENT.flexible]
 const TO_STAYING: Pair = [CLIENT.admit, STAYING]
 const PAIRS: readonly Pair[] = [TO_REDIS, [STAYING, CLIENT.flexible], TO_STAYING]

@@ -51,7 +51,6 @@ t.test('--publish and --render take no scenario, and only the flags that apply t
   t.same(parse('--publish'), {
     measure: true,
     resume: false,
-    scaling: false,
     seconds: undefined,
     shrink: 1,
     skipPeers: false,
@@ -65,13 +64,6 @@ t.test('--publish and --render take no scenario, and only the flags that apply t
   t.match(parse('--publish', '--resume'), { resume: true })
   t.equal(problems('lease', '--resume'), '--resume: needs --publish')
   t.match(problems('--publish=yes'), /takes no value/)
-})
-
-t.test('--scaling goes with --publish or --render', async (t) => {
-  t.match(parse('--publish', '--scaling'), { measure: true, scaling: true })
-  t.match(parse('--render', '--scaling'), { measure: false, scaling: true })
-  t.equal(problems('lease', '--scaling'), '--scaling: needs --publish or --render')
-  t.equal(problems('--publish', '--scaling=no'), '--scaling: takes no value')
 })
 
 t.test('--compare takes exactly two files', async (t) => {

@@ -6,18 +6,16 @@ import { aimsText } from '#bench/publish/aims.js'
 import { comparisonText } from '#bench/publish/compare.js'
 import { busyMs, waitForIdle } from '#bench/publish/idle.js'
 import { renderPage, renderReadme, replaceRegions } from '#bench/publish/page.js'
-import { PLAN, SCALING_PLAN } from '#bench/publish/plan.js'
+import { PLAN } from '#bench/publish/plan.js'
 import { quotientOf } from '#bench/publish/quotient.js'
 import { summaryTable } from '#bench/publish/ratio-tables.js'
 import { problemsOf, usableScenarios, wrongEtcd, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
-import { renderBars } from '#bench/report/bar-chart.js'
 import { caveats, type Report, type ScenarioReport } from '#bench/report/report.js'
-import { ALLOWANCE_SERVICES, ALLOWANCE_TAKES } from '#bench/scenarios/allowance.js'
+import { ALLOWANCE_PAIRS, ALLOWANCE_TAKES } from '#bench/scenarios/allowance.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
-import { POSTGRES_WORKLOADS, TO_ETCD_ENGINE, TO_PLAIN_TABLE } from '#bench/scenarios/postgres.js'
-import { QUOTA_PAIR } from '#bench/scenarios/quota.js'
-import { STAYING, TAKES_WORKLOADS, TO_REDIS } from '#bench/scenarios/takes.js'
+import { TO_PLAIN_TABLE } from '#bench/scenarios/postgres.js'
+import { TAKES_WORKLOADS, TO_REDIS } from '#bench/scenarios/takes.js'
 import t, { containing } from '#tap'
 
 const region = (name: string, text: string): string => `<!-- generated: ${name} -->\n${text}<!-- end generated -->\n`
@@ -43,19 +41,11 @@ t.test('a missing figure or scenario is an error, and an unmeasured figure is Na
 })
 
 t.test('the plan names only scenarios that exist', async (t) => {
-  for (const { scenario } of [...PLAN, ...SCALING_PLAN])
+  for (const { scenario } of PLAN)
     t.ok(
       SCENARIOS.some(({ name }) => name === scenario),
       scenario,
     )
-})
-
-t.test('bar lengths are proportional to their values', async (t) => {
-  const bars = [100, 50, Number.NaN].map((value) => ({ name: 'a<b', value, highlighted: false }))
-  const svg = renderBars('title', [{ title: 'panel', bars }])
-  const [full, ...others] = [...svg.matchAll(/<rect class.*? width="(\d+)"/g)].map(([, width]) => Number(width))
-  t.same(others, [full! / 2, 0])
-  t.match(svg, /a&lt;b/)
 })
 
 t.test('only the Node major of the final image may publish', async (t) => {
@@ -129,24 +119,17 @@ t.test('an aim shows its range, from either scenario that measures it', async (t
   ])
 })
 
+const CYCLES = [1, 64, 512].map((inFlight) => `cycles, ${inFlight} in flight`)
+const TAKES = ['takes on 64 keys, 64 in flight', 'takes on one key, 64 in flight', 'takes, 1 in flight']
 const LOADS: Readonly<Record<string, readonly [services: readonly string[], workloads: readonly string[]]>> = {
-  peers: [
-    COMPETITORS.map(({ name }) => name),
-    [...[1, 64, 512].map((inFlight) => `cycles, ${inFlight} in flight`), ...['cold cycles', 'cycles, open loop']],
-  ],
+  peers: [COMPETITORS.map(({ name }) => name), [...CYCLES, 'renewals, 512 in flight']],
   libraries: [Object.values(CLIENT), ['busy', 'lone']],
-  postgres: [[...TO_PLAIN_TABLE, TO_ETCD_ENGINE[1]], POSTGRES_WORKLOADS.map(({ name }) => name)],
-  takes: [[...TO_REDIS, STAYING], TAKES_WORKLOADS.map(({ name }) => name)],
-  quota: [QUOTA_PAIR, ['shared quota', 'per key, 1,000 keys', 'per key, 1,000,000 keys']],
-  allowance: [Object.values(ALLOWANCE_SERVICES), [ALLOWANCE_TAKES]],
-  gateway: [[], []],
+  postgres: [TO_PLAIN_TABLE, [...CYCLES, ...TAKES]],
+  takes: [TO_REDIS, TAKES_WORKLOADS.map(({ name }) => name)],
+  allowance: [[...new Set(Object.values(ALLOWANCE_PAIRS).flat())], [ALLOWANCE_TAKES]],
   check: [[], []],
 }
-const SUFFIXES = ['', ', p50', ', p99', ', server CPU each', ', client CPU each', ', driver CPU']
-const OTHER_FIGURES = [
-  ...['check, leader', 'request, bare node:http', 'ShouldRateLimit, leader'].map((what) => `CPU time per ${what}`),
-  ...['client-side decisions at full speed, one process', 'tryTake()', 'remainingMs()'],
-]
+const SUFFIXES = ['', ', p50']
 
 /** Three starts of every scenario that has a published ratio, with arbitrary figures from 0.1 to 10,000. */
 function arbitraryResults(): Results {
@@ -157,7 +140,7 @@ function arbitraryResults(): Results {
   }
   const scenarios = Object.entries(LOADS).map(([scenario, [services, workloads]]) => {
     const loads = services.flatMap((service) => workloads.map((workload) => `${service}: ${workload}`))
-    const names = [...loads.flatMap((load) => SUFFIXES.map((suffix) => load + suffix)), ...OTHER_FIGURES]
+    const names = [...loads.flatMap((load) => SUFFIXES.map((suffix) => load + suffix)), 'remainingMs()']
     const findings = names.map((name) => ({ name, value: next(), values: [next(), next(), next()] }))
     return { scenario, findings, notes: [], raw: { syncedBatchMs: 1 } }
   })
@@ -175,7 +158,7 @@ t.test(
     const page = renderPage(readPage('docs/performance.md'), arbitraryResults())
     const text = generated(page + renderReadme(readPage('README.md'), arbitraryResults()))
     const ratios = [...text.matchAll(/\| (\S+) \/ (\S+) \| (\S+)x \((\S+) to (\S+)\)/g)]
-    t.equal(ratios.length, 53)
+    t.equal(ratios.length, 33)
     t.equal(text.match(/\dx\b/g)!.length, ratios.length, 'no ratio lacks its figures')
     for (const [cell, ...texts] of ratios) {
       const [dividend, divisor, ratio, lowest, highest] = texts.map(numberOf) as [

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import {
   bottleneckFigures,
   costFigures,
@@ -7,10 +6,7 @@ import {
   type ScalingRound,
   throughputFigures,
 } from '#bench/measure/scaling.js'
-import { renderScaling } from '#bench/publish/page.js'
-import type { Results } from '#bench/publish/results.js'
-import { type Figure, meets, type Repeat, scenarioReport } from '#bench/report/report.js'
-import { CLUSTER_COUNTS, HTTP_LOADS, MEMBER_COUNTS, rowName, SESSION_LOADS } from '#bench/scenarios/scale.js'
+import { type Figure, meets } from '#bench/report/report.js'
 import t from '#tap'
 
 const BUDGET = { coresPerMember: 0.25, machineCores: 2 }
@@ -77,57 +73,4 @@ t.test('members that are still warming up miss a target', async (t) => {
   const isWarm = ([, fall]: Figure[]) => meets(fall!.target!, fall!.value)
   t.equal(isWarm(warming), false)
   t.equal(isWarm(figures(950, 1_000, 500, 1_050, 1_000)), true)
-})
-
-/** Results in which throughput is proportional to the members, and the rounds of one row are changed. */
-function resultsWith(changedRow: string, changes: Partial<ScalingRound>): Results {
-  const row = (name: string, memberCores: number[][]): Figure[] => {
-    const succeededPerS = 1_000 * memberCores.flat().length
-    const rounds = [round({ succeededPerS, memberCores, ...(name === changedRow && changes) })]
-    return [
-      ...throughputFigures(rounds, [round()]),
-      ...bottleneckFigures(rounds, BUDGET),
-      ...failureFigures(rounds),
-    ].map((figure) => ({ ...figure, name: `${name}: ${figure.name}` }))
-  }
-  const figures: Figure[] = [
-    { name: 'CPU limit of each member, in cores', value: BUDGET.coresPerMember, unit: '' },
-    ...SESSION_LOADS.flatMap((load) =>
-      CLUSTER_COUNTS.flatMap((n) => row(rowName(load, n, 'cluster'), Array(n).fill([0.25]))),
-    ),
-    ...HTTP_LOADS.flatMap((load) =>
-      MEMBER_COUNTS.flatMap((n) => row(rowName(load, n, 'member'), [Array(n).fill(0.25)])),
-    ),
-  ]
-  const baseline = { syncedPut: { p50: 1 }, roundTrip: { p50: 1 } } as Repeat['baseline']
-  const about = { scenario: 'scale', about: '', seconds: 1, notes: [], pictures: [] }
-  const scenarios = [scenarioReport(about, [{ baseline, figures }])]
-  return { at: '', machine: {}, busyCores: [0], services: [], scenarios } as unknown as Results
-}
-
-t.test('the table omits a row that missed a target, and leaves the rest of the page alone', async (t) => {
-  const before = readFileSync(new URL('../../../bench/README.md', import.meta.url), 'utf8')
-  const changes = { memberCores: [[0.25], [0.125]], succeededPerS: 1_500, failed: 3, stallMs: 120 }
-  const page = renderScaling(before, resultsWith('Lock cycles, 2 clusters', changes))
-  const region = /<!-- generated: scaling -->.*?<!-- end generated -->/s
-  t.equal(page.replace(region, ''), before.replace(region, ''))
-  const lines = region.exec(page)![0].split('\n')
-  t.same(
-    lines.filter((line) => /Lock cycles|Limit/.test(line)),
-    [
-      '| Lock cycles, 1 cluster | 1,000 | 1x | 100 | 25, 13 | 0 |',
-      '| Lock cycles, 4 clusters | 4,000 | **4.0x** (4.0 to 4.0) | 100, 100, 100, 100 | 25, 13 | 0 |',
-      '- Omitted, for missing a condition: Lock cycles, 2 clusters',
-      '- Limit: 0.25 cores for each member, whose event loop then stalled for up to 120 ms',
-    ],
-  )
-})
-
-t.test('the table omits every ratio to a baseline that missed a target', async (t) => {
-  const page = '<!-- generated: scaling -->\n<!-- end generated -->'
-  const lines = renderScaling(page, resultsWith('Lock cycles, 1 cluster', { leaderChanges: 1 })).split('\n')
-  t.same(
-    lines.filter((line) => line.includes('Lock cycles')),
-    ['- Omitted, for missing a condition: Lock cycles, 1 cluster; Lock cycles, 2 clusters; Lock cycles, 4 clusters'],
-  )
 })

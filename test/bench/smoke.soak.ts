@@ -9,7 +9,7 @@ for (const name of ['lease', 'check', 'shards']) {
   )
 }
 
-for (const scenario of ['failover', 'heavy', 'subscribers']) {
+for (const scenario of ['failover', 'postgres-failover', 'heavy', 'subscribers']) {
   t.test(`${scenario} runs with three members, and every figure is a number`, async (t) => {
     await runTiny(t, scenario, { members: 3, shrink: 10_000 })
   })
