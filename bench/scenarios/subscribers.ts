@@ -185,7 +185,7 @@ class Trial {
       await this.#take(url, Math.ceil(TAKES / 3 / this.#bench.shrink))
     })
     await this.#step('perKey off and on', async () => {
-      await this.#client.setQuota(QUOTA, { bandwidths: ['1/s'], allowances: [], plans: {} })
+      await this.#client.setQuota(QUOTA, { perKey: false, rates: ['1/s'], allowances: [], plans: {} })
       await this.#client.setQuota(QUOTA, { ...SPEC, rates: [] })
     })
     await this.#step('delete, create again and sweep', async () => {
