@@ -1,4 +1,4 @@
-/** The scenarios of a published run. They take about 40 minutes on two idle cores. */
+/** The scenarios of a published run. They take about 45 minutes on two idle cores. */
 
 export interface PlannedStep {
   readonly scenario: string
