@@ -101,7 +101,7 @@ t.test("the cluster's name is reported, and so are members that disagree on it",
 t.test('the bundle is small, self-contained and packaged with its licenses', async (t) => {
   const assets = await loadConsoleAssets()
   const bytes = [...assets.values()].reduce((sum, { gzipped }) => sum + gzipped.length, 0)
-  t.ok(bytes < 155_000, `${bytes} bytes gzipped`)
+  t.ok(bytes < 150_000, `${bytes} bytes gzipped`)
   t.match(assets.get('licenses.txt')?.plain.toString(), /^preact .*\n\n.*MIT/m)
   const code = [...assets].filter(([name]) => name !== 'licenses.txt').map(([, { plain }]) => plain)
   // XML namespaces are identifiers, and are never fetched.
