@@ -9,8 +9,7 @@ const FOLDER = 'docs/monitoring'
 export function readRunbook() {
   const entries = []
   for (const token of marked.lexer(readFileSync(join(import.meta.dirname, '..', FOLDER, 'runbook.md'), 'utf8'))) {
-    if (token.type === 'heading' && token.depth === 2)
-      entries.push({ anchor: token.text.toLowerCase().replaceAll(' ', '-'), title: token.text, content: [] })
+    if (token.type === 'heading' && token.depth === 2) entries.push({ title: token.text, content: [] })
     else entries.at(-1)?.content.push(...convert(token))
   }
   return entries

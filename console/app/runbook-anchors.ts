@@ -62,6 +62,9 @@ export const ANCHORS = [
 
 export type Anchor = (typeof ANCHORS)[number]
 
+/** The anchor of the entry with this title, as in the manual's links. */
+export const anchorOfTitle = (title: string): string => title.toLowerCase().replaceAll(' ', '-')
+
 /** Null for a code that only a newer member has. */
 export const anchorOfProblem = (code: string): Anchor | null =>
   (PROBLEM_ANCHORS as Readonly<Record<string, Anchor>>)[code] ?? null

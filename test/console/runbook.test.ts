@@ -1,7 +1,7 @@
 /** The banners' links to the runbook, and the explanations of outages. */
 import { readFileSync } from 'node:fs'
 import { explainFailure, explainUnready } from '@leasehold/console/app/outage.js'
-import { ANCHORS, PROBLEM_ANCHORS } from '@leasehold/console/app/runbook-anchors.js'
+import { ANCHORS, anchorOfTitle, PROBLEM_ANCHORS } from '@leasehold/console/app/runbook-anchors.js'
 import { checkReadiness } from '#server/api/http/routes/health.js'
 import { loadConsoleAssets } from '#server/member/console-assets.js'
 import t from '#tap'
@@ -10,7 +10,7 @@ const read = (path: string): string => readFileSync(new URL(`../../../${path}`, 
 
 t.test('the bundle has the entry of every banner', async (t) => {
   const bundle = (await loadConsoleAssets()).get('main.js')!.plain.toString()
-  const entries = [...bundle.matchAll(/\{anchor:"([a-z-]+)",title:/g)].map(([, anchor]) => anchor)
+  const entries = [...bundle.matchAll(/\{title:"([^"]+)",content:\[/g)].map(([, title]) => anchorOfTitle(title!))
   t.equal(entries.length, read('docs/monitoring/runbook.md').match(/^## /gm)!.length)
   t.notMatch(bundle, /docs\/[\w/-]+\.md/, 'it names no file of the repository')
   t.same(

@@ -1,13 +1,13 @@
 /** The runbook. It is part of the bundle, so it needs no credential, and opens even if the member has stopped. */
 import { type ComponentChild, h, type JSX } from 'preact'
 import { href, type ViewProps } from '../../app/route.js'
+import { anchorOfTitle } from '../../app/runbook-anchors.js'
 import { Card, Page } from '../../ui/layout.js'
 
 /** Text, an element, or with `anchor` a link to another entry. */
 type Node = string | { readonly tag: string; readonly anchor?: string; readonly children: readonly Node[] }
 
 interface Entry {
-  readonly anchor: string
   readonly title: string
   readonly content: readonly Node[]
 }
@@ -23,11 +23,11 @@ function render(node: Node): ComponentChild {
 
 /** Shows the entry `name`, or all if there is no such entry. */
 export function Runbook({ params }: ViewProps): JSX.Element {
-  const selected = RUNBOOK.find(({ anchor }) => anchor === params.name)
+  const selected = RUNBOOK.find(({ title }) => anchorOfTitle(title) === params.name)
   return (
     <Page title="Runbook" actions={selected && <a href={href('runbook')}>All entries</a>}>
-      {(selected ? [selected] : RUNBOOK).map(({ anchor, title, content }) => (
-        <Card key={anchor} title={title}>
+      {(selected ? [selected] : RUNBOOK).map(({ title, content }) => (
+        <Card key={title} title={title}>
           <div class="runbook">{content.map(render)}</div>
         </Card>
       ))}
