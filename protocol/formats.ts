@@ -208,5 +208,8 @@ export const USAGE_JOURNAL_FORMAT = 10
 /** From this format, the leader remembers several responses for each follower, which may then overlap its per-key requests. */
 export const KEY_LANES_FORMAT = 10
 
+/** Makes a settle of 0 fence the later attempts of its take too. */
+export const SETTLED_FENCE_FORMAT = 10
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

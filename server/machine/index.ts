@@ -3,7 +3,7 @@
 export type { AccessView } from './access.js'
 export type { AssignedKeys } from './allowances/assignments.js'
 export type { Fingerprint } from './allowances/recent-requests.js'
-export { replaysKeyOf, type TakeCharge } from './allowances/recent-takes.js'
+export { CANCEL_ATTEMPT_MIN, replaysKeyOf, type TakeCharge } from './allowances/recent-takes.js'
 export { bootstrapEntry } from './cluster/bootstrap-entry.js'
 export type { MemberView } from './cluster/members.js'
 export { ChurnMap } from './collections/churn-map.js'

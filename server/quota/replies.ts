@@ -32,7 +32,7 @@ const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, messag
 export const SUPERSEDED: Rejection = {
   code: 'STALE',
   message:
-    'this take was canceled, or a later attempt of it was denied; nothing was taken. To take again, use a new idempotency key',
+    'this take was canceled or settled, or a later attempt of it was denied; nothing was taken. To take again, use a new idempotency key',
 }
 export const SHUTTING_DOWN = notTaken('SHUTTING_DOWN', 'this member is shutting down')
 export const TOO_MANY_WAITING = notTaken('OVERLOADED', 'too many requests are waiting for tokens')

@@ -1,6 +1,7 @@
 /** The public interface of the replica module. */
 export { type BrokenLink, isQuorum } from '../log/index.js'
 export {
+  CANCEL_ATTEMPT_MIN,
   ChurnMap,
   type DrawOutcome,
   type DrawResult,

@@ -5,13 +5,14 @@
  * |---|---|---|
  * | `unknown` | nothing was recorded, or the record has been dropped | executed |
  * | `charged` | an attempt is charged | replayed |
- * | `fenced` | a retry is denied or finds no charge, the take is reversed, or its reservation is refunded in full | executed, unless its number is below `attempt` |
+ * | `fenced` | a retry is denied or finds no charge, the take is reversed, or its reservation expires | executed, unless its number is below `attempt` |
+ * | `fenced`, with `isSettled` | its reservation is settled at 0 | executed only if its number is `attempt`, which shows that the key is used again |
  * | `refunded` | the last admitted attempt is abandoned | executed |
  *
  * The stored form is that of RecentRequests, where a fingerprint's newest entry counts. A take's `check` has 30 bits,
  * so the higher ones select one of three records:
  *
- *   check           charged: (tokens, takenAtMs, negated for an estimate); fenced: (-attempt, 0); refunded: (0, 0)
+ *   check           charged: (tokens, takenAtMs, negated for an estimate); fenced: (-attempt, 1 if settled); refunded: (0, 0)
  *   check + 2^30    (replays, 0)
  *   check + 2^31    (reservation ID, expiresMs)
  */
@@ -34,13 +35,22 @@ export interface TakeCharge extends ChargedTake {
 export type RecentTake =
   | { readonly state: 'unknown' }
   | ChargedTake
-  | { readonly state: 'fenced'; readonly attempt: number }
+  | { readonly state: 'fenced'; readonly attempt: number; readonly isSettled: boolean }
   | { readonly state: 'refunded' }
 
 type TakeReservation = Pick<ReservationRef, 'id' | 'expiresMs'>
 
 const UNKNOWN: RecentTake = { state: 'unknown' }
 const REFUNDED: RecentTake = { state: 'refunded' }
+
+/** The attempt numbers of takes have 16 bits. Those of a cancel's fences start here, so they exclude all of them. */
+export const CANCEL_ATTEMPT_MIN = 2 ** 16
+
+/** Whether nobody waits for this attempt, so that it must not be charged. */
+export function isSuperseded(take: RecentTake, attempt: number): boolean {
+  if (take.state !== 'fenced') return false
+  return attempt < take.attempt || (take.isSettled && attempt > take.attempt && attempt < CANCEL_ATTEMPT_MIN)
+}
 
 /** A `usageAdjust` that abandons this fingerprint lowers the take's replays, if it has any, and refunds nothing. */
 export const replaysKeyOf = ({ id, check }: Fingerprint): Fingerprint => ({ id, check: (check % 2 ** 30) + 2 ** 30 })
@@ -60,16 +70,16 @@ export class RecentTakes {
     if (entry === null) return UNKNOWN
     const { outcome, atMs } = entry
     if (outcome > 0) return { state: 'charged', tokens: outcome, takenAtMs: Math.abs(atMs), estimate: atMs < 0 }
-    return outcome < 0 ? { state: 'fenced', attempt: -outcome } : REFUNDED
+    return outcome < 0 ? { state: 'fenced', attempt: -outcome, isSettled: atMs === 1 } : REFUNDED
   }
 
   markCharged(take: Fingerprint, tokens: number, takenAtMs: number, estimate: boolean): void {
     this.#entries.add(take, tokens, estimate ? -takenAtMs : takenAtMs)
   }
 
-  /** The take is not charged, and no attempt below `attempt` may be. */
-  markFenced(take: Fingerprint, attempt: number): void {
-    this.#entries.add(take, -attempt, 0)
+  /** The take is not charged, and no attempt below `attempt` may be. If it `isSettled`, nor may one above it. */
+  markFenced(take: Fingerprint, attempt: number, isSettled = false): void {
+    this.#entries.add(take, -attempt, Number(isSettled))
   }
 
   markRefunded(take: Fingerprint): void {

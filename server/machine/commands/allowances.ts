@@ -27,7 +27,7 @@ import {
   type WindowUsage,
 } from '@leasehold/protocol'
 import type { Fingerprint } from '../allowances/recent-requests.js'
-import type { ChargedTake } from '../allowances/recent-takes.js'
+import { type ChargedTake, isSuperseded } from '../allowances/recent-takes.js'
 import type { Reservation } from '../allowances/reservations.js'
 import {
   afterReset,
@@ -164,7 +164,7 @@ export function usageTake(state: State, command: UsageTake): Reply {
   const { attempt, upTo, items, estimate = false, ttlMs } = command
   const earlier = state.recentTakes.find(command)
   if (earlier.state === 'charged') return replay(state, command, earlier)
-  if (earlier.state === 'fenced' && attempt < earlier.attempt) return replyWith({ outcome: 'superseded' })
+  if (isSuperseded(earlier, attempt)) return replyWith({ outcome: 'superseded' })
   const first = items[0]
   if (first === undefined) return refuse(state, command, { outcome: 'unknown' })
   for (const item of items) {

@@ -4,7 +4,14 @@
  * Invariant: an estimate is refunded exactly once, by whichever of its settle and its expiry removes the row. A settle
  * that finds no row refunds nothing: before the TTL has passed it is a repeat, and afterward it charges the actual cost.
  */
-import { LATEST_ATTEMPT_FORMAT, PERIODS, type Period, type ReservationRef, type UsageItem } from '@leasehold/protocol'
+import {
+  LATEST_ATTEMPT_FORMAT,
+  PERIODS,
+  type Period,
+  type ReservationRef,
+  SETTLED_FENCE_FORMAT,
+  type UsageItem,
+} from '@leasehold/protocol'
 import type { Fingerprint } from '../allowances/recent-requests.js'
 import type { OpenReservation, Reservation } from '../allowances/reservations.js'
 import { type Settlement, settled, totalOf } from '../allowances/tally.js'
@@ -64,19 +71,20 @@ export const isSettled = (state: State, named: Reservation): boolean =>
 export function settleReservation(state: State, named: Reservation, difference: number): void {
   const open = findOpen(state, named)
   if (open === null) adjust(state, named, named.tokens + difference, 0)
-  else close(state, open, difference)
+  else close(state, open, difference, state.meta.row.format >= SETTLED_FENCE_FORMAT)
 }
 
-export const expireReservation = (state: State, open: OpenReservation): void => close(state, open, -open.tokens)
+export const expireReservation = (state: State, open: OpenReservation): void => close(state, open, -open.tokens, false)
 
 /**
  * After a full refund, a retry of the take is a new take. A replay would admit work for which nothing is charged. Its
- * earlier attempts stay fenced, because nobody waits for them.
+ * earlier attempts stay fenced, because nobody waits for them. A settle fences the later ones too: its caller has accepted
+ * a late reply, and would never settle what a retry that is still in flight reserves.
  */
-function close(state: State, open: OpenReservation, difference: number): void {
+function close(state: State, open: OpenReservation, difference: number, fencesLater: boolean): void {
   const isRefund = difference === -open.tokens
   if (isRefund && reservationOf(state, open.take)?.id === open.id)
-    state.recentTakes.markFenced(open.take, open.take.attempt)
+    state.recentTakes.markFenced(open.take, open.take.attempt, fencesLater)
   state.reservations.remove(open.id)
   adjust(state, open, difference, open.tokens)
 }

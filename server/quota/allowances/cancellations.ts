@@ -30,7 +30,13 @@ import {
   type UsageTake,
 } from '@leasehold/protocol'
 import type { Clock, Random } from '../../ports/index.js'
-import { type Fingerprint, type Replica, replaysKeyOf, type TakeCharge } from '../../replica/index.js'
+import {
+  CANCEL_ATTEMPT_MIN,
+  type Fingerprint,
+  type Replica,
+  replaysKeyOf,
+  type TakeCharge,
+} from '../../replica/index.js'
 import type { CatchUps } from '../freshness.js'
 import { resolveKeyOverride } from '../keyed/plans.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -41,8 +47,8 @@ import { fingerprintOfTake } from '../take/take.js'
 import type { QuotaValidator } from '../validation.js'
 import { NO_FINGERPRINT, type UsageLog, uncountedItem } from './usage-log.js'
 
-/** The attempt numbers of a cancel's fences, which are stored. Those of takes have 16 bits, so both exclude them all. */
-const NOT_CHARGED = 2 ** 16
+/** The attempt numbers of a cancel's fences, which are stored. */
+const NOT_CHARGED = CANCEL_ATTEMPT_MIN
 const REFUNDED = NOT_CHARGED + 1
 
 const SETTLED: CancelResult = {

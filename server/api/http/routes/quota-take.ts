@@ -64,7 +64,7 @@ export function takeRoutes(app: App, context: Context): void {
           'A take from a quota with allowances is charged once for each Idempotency-Key, rate-limit key and ' +
           'cost. Other takes may be charged for each attempt. A denied take is evaluated again if you repeat it. ' +
           'Number your retries with Leasehold-Attempt: once one is denied, earlier attempts get STALE instead of ' +
-          'being charged late.\n\n' +
+          'being charged late. So do later attempts, once the reservation of an earlier one is settled at 0.\n\n' +
           'With `estimate`, ttlMs or defaultTtl, the take is a reservation. Its tokens are not billable until ' +
           'you settle it.',
         params: NameParams,

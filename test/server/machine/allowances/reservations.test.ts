@@ -1,6 +1,13 @@
 /** Reservations with a TTL: each estimate is refunded once, and each cost goes to the window and plan of its take. */
 import { deepStrictEqual } from 'node:assert'
-import { LATEST_ATTEMPT_FORMAT, OP, RESERVATION_FORMAT, type UsageAdjust, type UsageOutcome } from '@leasehold/protocol'
+import {
+  LATEST_ATTEMPT_FORMAT,
+  OP,
+  RESERVATION_FORMAT,
+  SETTLED_FENCE_FORMAT,
+  type UsageAdjust,
+  type UsageOutcome,
+} from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
 import t from '#tap'
 import { scaled } from '../../../support/effort.js'
@@ -226,6 +233,29 @@ t.test('nor does one that follows the charged attempt, if a later one was answer
   }
   for (const isSettled of [true, false]) t.equal(usedAfterLateAttempt(LATEST_ATTEMPT_FORMAT, isSettled), 0)
   t.equal(usedAfterLateAttempt(LATEST_ATTEMPT_FORMAT - 1, true), 4, 'format 8 replays as it was written')
+})
+
+t.test('nor does a later attempt after a settle of 0, because its caller has been answered', async (t) => {
+  /** `answered` is the last attempt that reaches the log before the reservation ends. */
+  function afterEnd(format: number, answered: number, end: 'settle' | 'expiry') {
+    const f = new Reserver({}, SPEC, format)
+    const send = (attempt: number, items = [f.item('k', 4)]): UsageOutcome =>
+      f.outcome(take(items, { estimate: true, ttlMs: 1_000, id: 7, check: 7, attempt }))
+    const reserved = send(1)
+    send(answered)
+    if (end === 'settle') f.settle(reserved, 0)
+    else f.pass(1_000)
+    f.reload()
+    return { f, send }
+  }
+  for (const answered of [1, 2]) {
+    const { f, send } = afterEnd(SETTLED_FENCE_FORMAT, answered, 'settle')
+    t.equal(send(3, []).outcome, 'superseded', 'the denial of one does not lift the fence')
+    for (const attempt of [3, 4, 65_535]) t.same([send(attempt).outcome, f.used('k')], ['superseded', 0])
+    t.same([send(answered).outcome, f.used('k')], ['done', 4], 'a caller can still use its idempotency key again')
+  }
+  t.equal(afterEnd(SETTLED_FENCE_FORMAT, 1, 'expiry').send(2).outcome, 'done', 'its caller may have had no reply')
+  t.equal(afterEnd(SETTLED_FENCE_FORMAT - 1, 1, 'settle').send(2).outcome, 'done', 'format 9 replays as it was written')
 })
 
 t.test('a period that was not counted at the take is not refunded', async (t) => {

@@ -287,7 +287,7 @@ t.test('abandoning the record of its replays lets a take be reversed, and never 
     [item.windows.map(({ per }) => per), []],
   )
   f.outcome(reverse(first))
-  t.strictSame([f.machine.recentTake(first), f.used('k')], [{ state: 'fenced', attempt: 1 }, 0])
+  t.strictSame([f.machine.recentTake(first), f.used('k')], [{ state: 'fenced', attempt: 1, isSettled: false }, 0])
 })
 
 t.test('a reversal changes the window of its take, and needs no fingerprint', async (t) => {

@@ -54,6 +54,23 @@ t.test('a retry with the same Idempotency-Key gets the same reservation', async 
   t.strictSame([(await send()).reservation, await left()], [first.reservation, [0]])
 })
 
+t.test('a retry that is overtaken by the settle of an earlier attempt takes nothing', async (t) => {
+  for (const actual of [0, 1, 4, 6]) {
+    const { name, api, settle, left } = await start({ ...perDay(100), ...perMonth(10) })
+    const take = { key: 'k', cost: 4, defaultTtl: true }
+    const send = (attempt: number) =>
+      api('POST', '/take', take, { 'idempotency-key': 'a', 'leasehold-attempt': attempt })
+    await settle(await send(1), actual)
+    t.match(await send(2), actual === 0 ? { code: 'STALE', detail: /settled/ } : { status: 200 })
+    t.same(await left(), [100 - actual, 10 - actual])
+
+    const items = [{ quota: name, key: 'k', cost: 4 }]
+    const takes = [{ idempotencyKey: 'a', items, defaultTtl: true, ageMs: 0 }]
+    const { results } = await api('POST', '/v1/quotas/cancel', { takes })
+    t.match(results, [{ outcome: actual === 0 ? 'notCharged' : 'failed' }], 'a cancel still ends')
+  }
+})
+
 t.test('a take that no allowance counts is settled in the same way, under its plan', async (t) => {
   const rates = await start({ ...perDay(5), plans: { pro: perDay(100) } })
   const reserved = await rates.reserve(40, 1_000, { plan: 'pro' })
