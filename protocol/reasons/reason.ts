@@ -11,9 +11,12 @@ export interface Reason<Values> {
 
 export type NoValues = Readonly<Record<string, never>>
 
+/** `NoInfer`, which the client's published types cannot use, because they must compile with TypeScript 5.2. */
+type NotInferred<T> = [T][T extends unknown ? 0 : never]
+
 export const reason = <Values = NoValues>(
   meaning: string,
-  values: NoInfer<Reason<Values>['values']>,
+  values: Reason<NotInferred<Values>>['values'],
 ): Reason<Values> => ({
   meaning,
   values,
