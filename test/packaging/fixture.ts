@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import { processTest, type Test } from '#tap'
+import { stepsOfPage } from '../docs/tour/pages.js'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
@@ -127,6 +128,20 @@ export async function serveWith(
 interface Server {
   readonly url: string
   end(): Promise<unknown>
+}
+
+/** Runs the README's example against a new server, and compares its output, apart from the fencing token. */
+export async function assertExampleRuns(
+  t: Test,
+  folder: string,
+  url: string,
+  runtime: readonly string[],
+): Promise<void> {
+  const textOf = (wanted: string): string => stepsOfPage('README.md').find(({ kind }) => kind === wanted)!.text
+  const masked = (output: string): string => output.replace(/token \d{16}\n/, 'token N\n')
+  writeFileSync(join(folder, 'example.mjs'), textOf('file'))
+  const output = await run(folder, 'env', `LEASEHOLD_URL=${url}`, ...runtime, 'example.mjs')
+  t.equal(masked(output), masked(`${textOf('output')}\n`))
 }
 
 /** Checks that an ESM and a CommonJS program in `folder` can take a lease, and that the server then exits cleanly. */

@@ -1,25 +1,25 @@
 /** Installs from a git URL and from tarballs with each package manager, and checks that server and client work. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t, { type Test } from '#tap'
-import { stepsOfPage } from '../docs/tour/pages.js'
+import t from '#tap'
 import { EtcdCluster, etcdMissing } from '../support/system/etcd-cluster.js'
-import { assertInstallWorks, compiledRepository, emptyFolder, pack, run, serve, serveWith, tools } from './fixture.js'
+import {
+  assertExampleRuns,
+  assertInstallWorks,
+  compiledRepository,
+  emptyFolder,
+  pack,
+  run,
+  serve,
+  serveWith,
+  tools,
+} from './fixture.js'
 
 const skip = etcdMissing()
 const source = await compiledRepository()
 const leasehold = await pack(source)
 const managers = await tools('pnpm@12.31.0', 'yarn@1.22.22')
 const runtimes = await tools('bun@1.5.0', 'deno@2.9.6')
-
-/** Runs the README's example against a new server, and compares its output, apart from the fencing token. */
-async function assertExampleRuns(t: Test, folder: string, url: string, runtime: readonly string[]): Promise<void> {
-  const textOf = (wanted: string): string => stepsOfPage('README.md').find(({ kind }) => kind === wanted)!.text
-  const masked = (output: string): string => output.replace(/token \d{16}\n/, 'token N\n')
-  writeFileSync(join(folder, 'example.mjs'), textOf('file'))
-  const output = await run(folder, 'env', `LEASEHOLD_URL=${url}`, ...runtime, 'example.mjs')
-  t.equal(masked(output), masked(`${textOf('output')}\n`))
-}
 
 for (const [what, wanted] of [
   ['a git URL', `git+file://${source}`],

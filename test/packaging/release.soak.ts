@@ -9,7 +9,7 @@ import { notificationSocket, startUnit, unitCommand } from '../deploy/systemd-un
 import { goMissing } from '../go/go.js'
 import { freePorts } from '../support/system/ports.js'
 import { waitFor } from '../support/until.js'
-import { assertInstallWorks, emptyFolder, repository, run, serve, tools } from './fixture.js'
+import { assertExampleRuns, assertInstallWorks, emptyFolder, repository, run, serve, tools } from './fixture.js'
 
 const { version } = manifestOf('.') as { version: string }
 const PLATFORM = `${process.platform}-${process.arch}`
@@ -75,6 +75,12 @@ t.test('npm run release', { skip, timeout: 900_000 }, async (t) => {
       t.match(read('LICENSE'), /Apache License/)
     }
     t.notOk(existsSync(join(client, 'node_modules/level')), 'the client installs no server')
+  })
+
+  await t.test("the README's example runs on the npm package and the archive's server", async (t) => {
+    const folder = emptyFolder()
+    await run(folder, 'npm', 'install', join(output, FILES.npm))
+    await assertExampleRuns(t, folder, (await serve(t, folder, ...leasehold)).url, ['node'])
   })
 
   for (const file of [FILES.wheel, FILES.source])
