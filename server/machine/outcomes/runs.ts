@@ -254,10 +254,10 @@ export function endRun(state: State, lease: Lease, cause: EventCause): RunEnd | 
   return { outcome: outcomeOf(record), keptUntil: isOpen ? keptUntil(state, record) : null }
 }
 
-/** Call when a job's caller is told that a run outside a window is running. */
+/** Call when a job's caller is told that a run outside a window is running. If that run is in another slot, slot 0 may have no record. */
 export function noteSkippedCaller({ outcomes, meta }: State, name: string): void {
-  const record = outcomes.get(name, 0)!
-  if (meta.row.format >= DELAYED_CALL_FORMAT && !record.isDaemon && !record.hasSkippedCaller)
+  const record = outcomes.get(name, 0)
+  if (record !== undefined && meta.row.format >= DELAYED_CALL_FORMAT && !record.isDaemon && !record.hasSkippedCaller)
     outcomes.update(record, () => (record.hasSkippedCaller = true))
 }
 

@@ -2,7 +2,17 @@
 import { type Acquire, OK, OUTCOME_FORMAT, RUNS_FORMAT } from '@leasehold/protocol'
 import t from '#tap'
 import { acquire, cancelWait, codeOf, request, revoke, transfer } from '../driver.js'
-import { FAILURE, grantOf, HOUR_MS, jobHeldIn, OutcomeFixture, raiseFormat, SUCCESS, trimOutcomes } from './fixture.js'
+import {
+  FAILURE,
+  grantOf,
+  HOUR_MS,
+  jobDelete,
+  jobHeldIn,
+  OutcomeFixture,
+  raiseFormat,
+  SUCCESS,
+  trimOutcomes,
+} from './fixture.js'
 
 const AT_LEAST_MS = 5_000
 const JOB = { record: 'job', ttlMs: AT_LEAST_MS } as const
@@ -125,6 +135,14 @@ t.test('with slots, a delayed call runs until as many runs have started', async 
   const slots = { ...JOB, slots: 2 }
   t.equal(callAround((f) => f.start('j', slots), slots).reply.code, OK)
   t.equal(callAround((f) => [f.start('j', slots), f.start('j', slots)], slots).reply.code, codeOf('LEASE_HELD'))
+})
+
+t.test('a delayed call without slots is skipped by a run in another slot, also if slot 0 has no record', async (t) => {
+  const f = new OutcomeFixture()
+  const [first] = [0, 1].map(() => f.start('j', { ...JOB, slots: 2 }))
+  f.release('j', first!, SUCCESS)
+  f.execute(jobDelete('j'))
+  t.equal(jobHeldIn(f.execute(delayed(1_000)))?.state, 'running')
 })
 
 t.test('a retry with an age gets the grant of an earlier attempt, unless that came too late', async (t) => {
