@@ -20,6 +20,8 @@ const GUIDES = {
 }
 /** Removing this from a line leaves the command for Python. */
 const NODE_COMMAND = /^node .*# or: /m
+/** Follows the command for Python, on a page that has one for Go. */
+const GO_COMMAND = /, or: go run .*/
 /** A command within a line, the rest of that line, and the command for Python in its comment. */
 const INNER_NODE_COMMAND = /(?<=\S )node \S+(.*)# or: (.*)/
 
@@ -32,7 +34,7 @@ for (const [page, modules] of Object.entries(GUIDES)) {
     const files = programs.map((one) => ({ ...one, kind: 'file' as const, name: /^# (\S+\.py)\n/.exec(one.text)![1]! }))
     const steps = stepsOfPage(page).map((step) => ({
       ...step,
-      text: step.text.replace(NODE_COMMAND, '').replace(INNER_NODE_COMMAND, '$2$1'),
+      text: step.text.replace(GO_COMMAND, '').replace(NODE_COMMAND, '').replace(INNER_NODE_COMMAND, '$2$1'),
     }))
     t.match(markdown, NODE_COMMAND, 'the page has a command for Python')
     await walk(t, page, [...files, ...steps])

@@ -33,7 +33,9 @@ async function checkRestore(noun: string, name: string, spec: object, flags: str
   await remove()
   await reset()
   const { code, err } = await run(`${noun} set ${flags} --`, name)
-  const isRefused = /Nothing was changed|only a rate|the command omits/.test(err)
+  const isRefused = /Nothing was changed|only a rate|the command omits|would not limit keys that have an override/.test(
+    err,
+  )
   deepStrictEqual(code, Number(isRefused), err)
   await restore(err)
   deepStrictEqual(await exported(), isRefused ? before : expected, err)
