@@ -211,5 +211,8 @@ export const KEY_LANES_FORMAT = 10
 /** Makes a settle of 0 fence the later attempts of its take too. */
 export const SETTLED_FENCE_FORMAT = 10
 
+/** Dates an overtaken take again even if the leader's clock has not quite reached the end of its window. */
+export const OVERTAKEN_SKEW_FORMAT = 10
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

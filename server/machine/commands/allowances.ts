@@ -10,6 +10,7 @@ import {
   type KeyAnchorSet,
   LIMITS,
   OP,
+  OVERTAKEN_SKEW_FORMAT,
   PERIODS,
   type Period,
   planOf,
@@ -62,6 +63,9 @@ type TokensByPeriod = { [Per in Period]?: number }
 
 /** A take is never this long on its way. A larger gap comes from wrong clocks, and a new date would not close it. */
 const OVERTAKEN_MS_MAX = 60_000
+
+/** The leader's date may be this far behind that of another member. A take is dated again for at most about as long. */
+const SKEW_MS_MAX = 500
 
 const NOTHING: UsageOutcome = {
   outcome: 'done',
@@ -203,12 +207,12 @@ export function usageTake(state: State, command: UsageTake): Reply {
  * `endMs` is the first end of the keys' own windows, which differ from the calendar's after a change of zone or anchor.
  */
 function isOvertaken(
-  { usage, wallMs }: State,
+  { usage, wallMs, meta }: State,
   items: readonly UsageItem[],
   plans: readonly (string | null)[],
   endMs: number,
 ): boolean {
-  if (wallMs < endMs) return false
+  if (wallMs + (meta.row.format >= OVERTAKEN_SKEW_FORMAT ? SKEW_MS_MAX : 0) < endMs) return false
   return items.some((item, index) =>
     item.windows.some(({ per }) => {
       const counter = usage.current(usage.table.get(item.quota, item.key), per, item.atMs)

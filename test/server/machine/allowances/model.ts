@@ -11,6 +11,7 @@ import {
   type KeyAssignment,
   LIMITS,
   OP,
+  OVERTAKEN_SKEW_FORMAT,
   PERIODS,
   type Period,
   type QuotaChange,
@@ -306,7 +307,8 @@ export class AllowanceModel {
     const counters = items.flatMap((item) => item.windows.flatMap(({ per }) => this.#current(item, per) ?? []))
     const endMs = Math.min(...items.flatMap((item) => this.#usageOf(item).map((window) => window.endMs)))
     const dates = counters.flatMap(({ window, clearedUntilMs }) => [clearedUntilMs, ...window.dates])
-    return endMs <= this.#wallMs && endMs <= Math.max(...dates) + 1
+    const skewMs = this.format >= OVERTAKEN_SKEW_FORMAT ? 500 : 0
+    return endMs <= this.#wallMs + skewMs && endMs <= Math.max(...dates) + 1
   }
 
   #take(command: UsageTake, observed: UsageOutcome): UsageOutcome {

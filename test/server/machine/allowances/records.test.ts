@@ -6,6 +6,7 @@ import {
   KEPT_SETTINGS_FORMAT,
   OK,
   OP,
+  OVERTAKEN_SKEW_FORMAT,
   QUOTA_DELETED,
   USAGE_RECORD_FORMAT,
   type UsageItem,
@@ -15,7 +16,7 @@ import { Machine, type MachineLimits } from '@leasehold/server/machine'
 import t from '#tap'
 import { codeOf, register, request } from '../driver.js'
 import { remove, set } from '../quotas/fixture.js'
-import { AllowanceFixture, adjust, EPOCH_MS, MONTH_MS, setAnchor, setKeyed, take } from './fixture.js'
+import { AllowanceFixture, adjust, EPOCH_MS, MONTH_MS, setAnchor, setKeyed, subscribe, take } from './fixture.js'
 
 const MONTHLY = { allowances: ['100/month'] }
 const SPEC = { ...MONTHLY, plans: { free: MONTHLY, pro: MONTHLY, team: MONTHLY } }
@@ -175,6 +176,24 @@ t.test('a take is dated again if a reset in a later window has overtaken it', as
     outcomeAfter(1_000, () => {}),
     'done',
   )
+})
+
+t.test("a take that a subscription has overtaken is dated again, although the leader's clock is behind", async (t) => {
+  function outcomeAt(behindMs: number, format = OVERTAKEN_SKEW_FORMAT): string {
+    const f = new Records({}, format)
+    f.do(setKeyed('q', DAILY))
+    f.take('a')
+    const { endMs } = f.item('a').windows.find(({ per }) => per === 'day')!
+    f.dateMs = endMs + 2
+    t.equal(f.outcome(subscribe(f.item('a'), 1)).outcome, 'done')
+    f.dateMs = endMs - 1
+    const late = take([f.item('a')])
+    f.dateMs = endMs - behindMs
+    return f.outcome(late).outcome
+  }
+  for (const behindMs of [0, 1, 500]) t.equal(outcomeAt(behindMs), 'outdated', 'or its settle would miss the new month')
+  t.equal(outcomeAt(501), 'done', 'wrong clocks do not hold it up')
+  t.equal(outcomeAt(1, OVERTAKEN_SKEW_FORMAT - 1), 'done', 'format 9 replays as it was written')
 })
 
 t.test('after a change of the time zone, a take is overtaken at the end of its own window', async (t) => {
