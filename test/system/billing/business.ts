@@ -30,7 +30,9 @@ const STEPS = 120
 /** No take is denied by these. */
 const RATES = [{ tokens: 100_000_000, perMs: 1_000 }]
 const MONTHLY = { allowances: [{ tokens: 1_000_000, per: 'month' }] } as const
-const FULL_SPEC = { perKey: true, bandwidths: [], ...MONTHLY, plans: { pro: MONTHLY, team: MONTHLY } }
+/** A set that omits a rate of the quota or of a plan is refused. */
+const ONLY_MONTHLY = { bandwidths: [], ...MONTHLY }
+const FULL_SPEC = { perKey: true, ...ONLY_MONTHLY, plans: { pro: ONLY_MONTHLY, team: ONLY_MONTHLY } }
 
 const IN_FILE = { rate: '100000000/s', allowance: '1000000/month' }
 

@@ -9,7 +9,7 @@ export const billingMutants: readonly Mutant[] = [
   {
     name: 'billing: an expiry refunds nothing',
     violates: "a killed process's estimate comes back",
-    find: 'close(state, open, -open.tokens)',
+    find: 'close(state, open, -open.tokens, false)',
     replace: 'state.reservations.remove(open.id)',
     ...QUARTER,
   },
