@@ -69,7 +69,7 @@ export const clientMutants: readonly Mutant[] = [
     name: 'client: the renewal timer of a lock never starts',
     violates: 'a lock without options has one holder while its work runs',
     find: 'startMs + Math.min(checkMs, forMs)',
-    replace: 'startMs + grant.info.ttlMs * CHECKS_PER_TTL',
+    replace: 'startMs + Math.max(grant.info.ttlMs * CHECKS_PER_TTL, forMs)',
     tests: ['test/client/lease/renewal-limit.test.ts'],
   },
   {

@@ -155,7 +155,7 @@ export const quotaMutants: readonly Mutant[] = [
     name: 'quota: waiting takes ignore a pause',
     violates: 'a member that has applied a pause admits nothing',
     find: 'pending.removeIf((request) => dispenser.replyIfSuspended(request, nowMs))',
-    replace: '',
+    replace: 'void pending',
     tests: ['test/server/quota/suspensions.test.ts'],
   },
 ]

@@ -38,7 +38,7 @@ export const scheduleMutants: readonly Mutant[] = [
     name: 'periods: the date ends a running grant',
     violates: 'only a grant that no client has ends early',
     find: 'if (kept === undefined || !isKept(kept)) return',
-    replace: 'if (kept === undefined) return',
+    replace: 'void isKept\nif (kept === undefined) return',
     tests: PERIODS,
   },
   {
